@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -40,13 +41,16 @@ var dimensions = map[string]func(p *prober) error{
 		return inParallel(p.size, costWorkers, func(number int) error { return p.grantPrefix(numbered("role/", number) + "/") })
 	},
 	"connections": func(p *prober) error {
-		for range p.size {
+		for number := range p.size {
 			client, err := clientv3.New(clientv3.Config{Endpoints: p.leaderURL, Logger: p.clients[0].GetLogger()})
 			if err != nil {
 				return err
 			}
-			if _, err := client.Get(p.asUser, unchangedKey, clientv3.WithSerializable()); err != nil {
-				return err
+			ctx, cancel := context.WithTimeout(p.asUser, connectTimeout)
+			_, err = client.Get(ctx, unchangedKey, clientv3.WithSerializable())
+			cancel()
+			if err != nil {
+				return fmt.Errorf("connection %d got no response; raise the limit on open files, or lower --size: %w", number+1, err)
 			}
 		}
 		return nil

@@ -80,10 +80,15 @@ func resumeWatchers(c *costRun) error {
 		return err
 	}
 	s := c.settings
-	s.endpoints, s.connections = c.clients[0].Endpoints()[0], resumedWatchers
+	s.endpoints, s.connections = c.clients[0].Endpoints()[0], resumedWatchers/10
 	clients, err := connect(s)
 	if err != nil {
 		return err
+	}
+	// Each of these opens a stream of its own.
+	var onStream []clientv3.Watcher
+	for number := range resumedWatchers {
+		onStream = append(onStream, clientv3.NewWatcher(clients[number%len(clients)]))
 	}
 	for _, shape := range []struct {
 		name string
@@ -98,7 +103,7 @@ func resumeWatchers(c *costRun) error {
 			cpu, err := c.cpuOf(fillPause, func() error {
 				return inParallel(resumedWatchers, resumedWatchers, func(watcher int) error {
 					key, end := shape.keys(watcher)
-					got := <-clients[watcher%streams].Watch(ctx, key, clientv3.WithRange(end), clientv3.WithRev(start.Header.Revision))
+					got := <-onStream[watcher%streams].Watch(ctx, key, clientv3.WithRange(end), clientv3.WithRev(start.Header.Revision))
 					if len(got.Events) != 1 || string(got.Events[0].Kv.Value) != "last" {
 						return fmt.Errorf("the watcher of %s got %d events instead of its last write: %v", key, len(got.Events), got.Err())
 					}

@@ -136,7 +136,7 @@ func (p *prober) findLeader() error {
 	return nil
 }
 
-// measure reports the median of each probe.
+// measure reports the lower quartile of each probe, because heartbeats and other background work only add time.
 func (p *prober) measure(cycle cycle, dimension string) error {
 	samples := make([][]time.Duration, len(cycle.probes))
 	end := time.Now().Add(probeTime * time.Duration(len(cycle.probes)))
@@ -165,7 +165,7 @@ func (p *prober) measure(cycle cycle, dimension string) error {
 	}
 	for at, probe := range cycle.probes {
 		slices.Sort(samples[at])
-		p.report(probe.name(), quantile(samples[at], 0.5), probe.grows[dimension])
+		p.report(probe.name(), quantile(samples[at], 0.25), probe.grows[dimension])
 	}
 	return nil
 }

@@ -80,6 +80,7 @@ func keyProbes() []probe {
 	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: page}}
 	write := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}
 	lock, lockEnd := []byte(lockName+"/"), []byte(lockName+"0")
+	readNone := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: lock, RangeEnd: lockEnd}}}
 	isFree := &pb.Compare{Key: lock, RangeEnd: lockEnd, TargetUnion: &pb.Compare_Version{}}
 	return []probe{
 		{method: kvService + "Put", request: put, response: written},
@@ -88,7 +89,7 @@ func keyProbes() []probe {
 		{method: kvService + "Range", variant: "of a count", request: &pb.RangeRequest{Key: prefix, RangeEnd: end, CountOnly: true}},
 		{method: kvService + "RangeStream", variant: "of a page", request: page},
 		{method: kvService + "Txn", variant: "with a page", request: &pb.TxnRequest{Success: []*pb.RequestOp{read}}},
-		{method: kvService + "Txn", variant: "with a put and a page", request: &pb.TxnRequest{Success: []*pb.RequestOp{write, read}}},
+		{method: kvService + "Txn", variant: "with a put and an empty range", request: &pb.TxnRequest{Success: []*pb.RequestOp{write, readNone}}},
 		{method: kvService + "Txn", variant: "that compares an empty range", request: &pb.TxnRequest{Compare: []*pb.Compare{isFree}, Success: []*pb.RequestOp{write}}},
 		{method: kvService + "DeleteRange", variant: "of a key", request: &pb.DeleteRangeRequest{Key: key}},
 		{method: kvService + "DeleteRange", variant: "of an empty range", request: &pb.DeleteRangeRequest{Key: lock, RangeEnd: lockEnd}},

@@ -14,9 +14,9 @@ pub(crate) enum CostCase {
     Watchers,
     /// Every method with 50,000 leases
     Leases,
-    /// Every method with a user who has 2,000 roles
+    /// Every method with a user who has 1,500 roles
     Roles,
-    /// Every method with 2,000 idle connections
+    /// Every method with 1,500 idle connections
     Connections,
     /// List a million keys in pages during writes; also with etcd
     Pages,
@@ -34,7 +34,7 @@ impl CostCase {
     /// Returns the two sizes that are compared.
     pub(crate) fn sizes(self, larger: Option<u32>) -> [u32; 2] {
         let larger = larger.unwrap_or(match self {
-            Self::Roles | Self::Connections => 2_000,
+            Self::Roles | Self::Connections => 1_500,
             Self::Watchers | Self::Leases => 50_000,
             Self::Revisions | Self::Lock => 100_000,
             Self::Keys | Self::Tombstones => 300_000,

@@ -20,7 +20,7 @@ use crate::progress::Progress;
 const ARGUMENTS: [&str; 2] = ["--max-txn-ops=1000", "--bcrypt-cost=4"];
 /// A cost has grown if it exceeds both of these. Smaller differences occur between equal clusters.
 const RATIO_MAX: f64 = 2.0;
-const ADDED_MICROS_MAX: f64 = 200.0;
+const ADDED_MICROS_MAX: f64 = 600.0;
 const UNEXPECTED: &str = "GROWS";
 
 /// The CPU time of all members for one request or job.

@@ -1,6 +1,8 @@
 //! A client's stream of watchers. It ends before it delivers anything that its user may no longer read.
 
-use std::collections::{HashMap, VecDeque};
+mod watched_ranges;
+
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use raftery_store::KeyRange;
 use raftery_watch::{NO_WATCH_ID, WatchContent, WatchError, WatchRequest, WatchResponse};
 use tokio::sync::watch;
 
+use self::watched_ranges::WatchedRanges;
 use super::Client;
 use crate::error::RequestError;
 use crate::limits::pool::Transfer;
@@ -34,7 +37,7 @@ pub struct WatchReceiver {
     requested: Requested,
     /// The ranges of the watchers, as of the last response that was returned. Only the ranges of users are
     /// kept apart: other logins may read all keys or none.
-    watched: HashMap<i64, KeyRange>,
+    watched: WatchedRanges,
     auth: watch::Receiver<Arc<Auth>>,
 }
 
@@ -55,7 +58,7 @@ impl Client {
             client: self.clone(),
             responses,
             requested: Arc::clone(&sender.requested),
-            watched: HashMap::new(),
+            watched: WatchedRanges::default(),
             auth: running.shared.auth().subscribe(),
         };
         Ok((sender, receiver))
@@ -111,8 +114,8 @@ impl WatchReceiver {
             // Rights are published before any later event can be read.
             if response.is_none() || self.auth.has_changed().unwrap_or(true) {
                 self.auth.mark_unchanged();
-                let mut ranges = self.watched.values();
-                ranges.try_for_each(|range| self.client.check_stream(Need::Read(range)))?;
+                self.watched
+                    .check(|range| self.client.check_stream(Need::Read(range)))?;
             }
             if let Some(response) = response {
                 self.follow(&response)?;
@@ -145,7 +148,7 @@ impl WatchReceiver {
             WatchContent::Refused(_) => drop(lock(&self.requested).pop_front()),
             WatchContent::Cancelled
             | WatchContent::Compacted { .. }
-            | WatchContent::TooLarge { .. } => drop(self.watched.remove(&response.watch_id)),
+            | WatchContent::TooLarge { .. } => self.watched.remove(response.watch_id),
         }
         Ok(())
     }
