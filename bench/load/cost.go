@@ -19,7 +19,7 @@ const (
 	costTimeout = 30 * time.Minute
 	// Members count as idle once they use less than a tenth of a core for one pause.
 	idleShare     = 10
-	idlePausesMax = 100
+	idlePausesMax = 20
 	requestPause  = 500 * time.Microsecond
 	fillPause     = 100 * time.Millisecond
 )
@@ -77,7 +77,7 @@ func (c *costRun) cpuOf(pause time.Duration, work func() error) (time.Duration, 
 	if err := work(); err != nil {
 		return 0, err
 	}
-	after, err := c.cpuWhenIdle(pause)
+	after, err := c.cpuWhenIdle(requestPause)
 	return after - before, err
 }
 
