@@ -106,6 +106,16 @@ func (c *client) begin() error {
 	if c.HasWatch {
 		return c.watch()
 	}
+	// A full member answers requests for a moment before it closes the connection, but it refuses streams at once.
+	ctx, cancel := context.WithCancel(c.usable)
+	defer cancel()
+	return checkCreated(<-c.etcd.Watch(ctx, c.Prefix, clientv3.WithCreatedNotify()))
+}
+
+func checkCreated(response clientv3.WatchResponse) error {
+	if !response.Created || response.Canceled {
+		return fmt.Errorf("the watch was not created: %v", response.Err())
+	}
 	return nil
 }
 
@@ -133,8 +143,8 @@ func (c *client) keepLease() error {
 func (c *client) watch() error {
 	responses := c.etcd.Watch(c.usable, c.Prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	last := <-responses
-	if !last.Created || last.Canceled {
-		return fmt.Errorf("the watch was not created: %v", last.Err())
+	if err := checkCreated(last); err != nil {
+		return err
 	}
 	go func() {
 		for last = range responses {

@@ -29,7 +29,9 @@ use self::raw_client::RawClient;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for all ordinary requests together. A pool that waited for its stalled holders would need longer.
 const ORDINARY_TIMEOUT: Duration = Duration::from_secs(25);
-const POOL_BYTES: u64 = 256 << 20;
+const POOL_BYTES: u64 = 128 << 20;
+/// With more memory, a connection reaches `--max-concurrent-streams` before it has its share of the pool `streams`.
+const FEW_STREAMS_POOL_BYTES: u64 = 24 << 20;
 /// So many keys make a transaction long.
 const SMALL_KEYS: usize = 2_000;
 const PAGE_KEYS: usize = 32;
@@ -42,7 +44,19 @@ async fn a_client_that_takes_all_of_a_pool_starves_no_other() -> Outcome {
     cluster.start().await?;
     let node = &cluster.nodes[0];
     let deleted_at = fill_for_greed(node).await?;
-    for greed in Greed::all(deleted_at) {
+    let (of_streams, others): (Vec<_>, Vec<_>) = Greed::all(deleted_at)
+        .into_iter()
+        .partition(|greed| greed.pool == "streams");
+    check_others_are_served(node, &others).await?;
+
+    cluster.nodes[0].kill()?;
+    cluster.set("pool-memory-bytes", &FEW_STREAMS_POOL_BYTES.to_string());
+    cluster.start().await?;
+    Ok(check_others_are_served(&cluster.nodes[0], &of_streams).await?)
+}
+
+async fn check_others_are_served(node: &Node, greeds: &[Greed]) -> Result<()> {
+    for greed in greeds {
         let (pool, before) = (greed.pool, shortages(node, greed.pool).await?);
         let greedy = greed.start(node).await?;
         let what = format!("{greed} fills its share");

@@ -103,7 +103,7 @@ impl Crowd {
 }
 
 impl Profile {
-    /// A client that reads one key, and then only stays connected.
+    /// A client that keeps only its connection open.
     pub(super) fn idle(prefix: &str) -> Self {
         Self {
             prefix: prefix.to_owned(),

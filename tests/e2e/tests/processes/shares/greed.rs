@@ -94,7 +94,7 @@ impl Greed {
         greeds.extend([
             Self::new("requests", StopsSending, 40, PUT, &large_put),
             Self::new("requests", SendsSlowly, 40, PUT, &large_put),
-            Self::new("watchers", ReadsSlowly, 3, WATCH, &watchers),
+            Self::new("watchers", ReadsSlowly, 6, WATCH, &watchers),
             Self::new("streams", ReadsNothing, 1_100, KEEP_ALIVE, &Bytes::new()),
             Self::new("large_writes", Repeats, 18, PUT, &large_put),
             Self::new("long_txns", Repeats, 2_000, TXN, &long_txn()),

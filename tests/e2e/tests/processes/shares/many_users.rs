@@ -48,7 +48,8 @@ async fn a_user_that_takes_all_connections_locks_nobody_out() -> Outcome {
     check_root_and_backup(cluster).await?;
     let mut calm = Crowd::at(node).await?;
     let service = Profile::service(&prefix("calm")).with_certificate(issue(cluster, "calm")?);
-    calm.add(10, &service).await?;
+    let (left, _) = calm.add_until_failure(&service).await?;
+    println!("figure: a second user then gets {left} clients with a lease and a watch");
     assert_eq!(calm.check().await?.interrupted, 0);
     check_refusal_is_reported(node).await?;
     Ok(limited.finish_step(&format!(

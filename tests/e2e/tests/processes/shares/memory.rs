@@ -50,6 +50,7 @@ async fn members_with_a_memory_limit_survive_the_worst_requests() -> Outcome {
     let node = &limited.cluster.nodes[0];
     let deleted_at = fill_beyond_limits(node).await?;
     fill(node, "largest-allowed/", 36, 1 << 20).await?;
+    fill(node, "large-for-writes/", 64, 1 << 20).await?;
     // At the other members, the greedy clients can take all the memory.
     let mut crowd = Crowd::at(node).await?;
     crowd.add(CLIENTS, &Profile::service("config/")).await?;
@@ -126,7 +127,7 @@ async fn exceed_each_limit(node: &Node) -> Result<()> {
     let pool = refused.metadata().get("raftery-pool");
     ensure!(pool.is_some_and(|pool| pool == "requests"), "{refused:?}");
 
-    fill(node, "revision/", 20, 1 << 20).await?;
+    fill(node, "revision/", 24, 1 << 20).await?;
     let options = WatchOptions::new().with_prefix().with_prev_key();
     let options = options.with_start_revision(delete(node, "revision/").await?);
     let mut watch = node
@@ -147,6 +148,8 @@ async fn exceed_each_limit(node: &Node) -> Result<()> {
 fn worst_allowed() -> Vec<Greed> {
     use Manner::{ReadsNothing, Repeats};
     let written_with_all = greed::write_and(greed::range_request("large/"));
+    let written_with_more = greed::write_and(greed::range_request("large-for-writes/"));
+    let watchers = greed::watch(&"k".repeat(100 << 10), 0).repeat(100).into();
     let new_events = greed::watch("greedy", 0);
     vec![
         Greed::new(
@@ -156,8 +159,10 @@ fn worst_allowed() -> Vec<Greed> {
             RANGE,
             &greed::range("largest-allowed/"),
         ),
-        // Only a member without other clients has room for these 100 MiB.
+        // Only a member without other clients has room for these three.
         Greed::new("answers", Repeats, 100, RANGE, &greed::range("large")),
+        Greed::new("answers", Repeats, 100, TXN, &written_with_more),
+        Greed::new("watchers", ReadsNothing, 20, WATCH, &watchers),
         Greed::new("answers", Repeats, 100, RANGE, &greed::sorted("large/", 0)),
         Greed::new("answers", Repeats, 100, TXN, &written_with_all),
         Greed::new(
