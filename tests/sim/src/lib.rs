@@ -66,6 +66,8 @@ mod world;
 
 pub use faults::FaultCounts;
 pub use inputs::InputCounts;
-pub use report::{FIRST_CLOUD_SEED, NO_PANIC, Options, Reads, Report, Violation};
+pub use report::{
+    FIRST_CLOUD_SEED, FIRST_LOW_MEMORY_SEED, NO_PANIC, Options, Reads, Report, Violation,
+};
 pub use trace::Listener;
 pub use world::{has_straggler_beside_few_bytes, run, run_traced};

@@ -86,6 +86,13 @@ fn seeds_that_failed_once_do_not_fail_again() {
     }
 }
 
+#[test]
+fn members_with_little_memory_keep_all_properties() {
+    for seed in (raftery_sim::FIRST_LOW_MEMORY_SEED..).take(12) {
+        run(Options::new(seed, 10_000)).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
 /// A leader that slept together with its clock believes that its lease is still valid. This shows that
 /// the simulator would also notice a stale read that a majority has confirmed.
 #[test]

@@ -189,6 +189,7 @@ impl World<'_> {
         is_bad: bool,
         is_doubled: bool,
     ) -> Result<Chunk, BrokenProperty> {
+        let has_little_memory = self.options.has_little_memory();
         let Some(running) = receiver.running.as_mut().filter(|r| !r.is_suspended()) else {
             return Ok(Chunk::Failed);
         };
@@ -253,7 +254,12 @@ impl World<'_> {
             return Ok(Chunk::Taken);
         }
         let whole = running.receiving.take().expect("it was started");
-        match whole.receiver.finish() {
+        let finished = if has_little_memory {
+            whole.receiver.finish_without_index()
+        } else {
+            whole.receiver.finish()
+        };
+        match finished {
             Ok(snapshot) => {
                 let last = sending.meta.last;
                 running.received = Some(Received { last, snapshot });

@@ -238,6 +238,9 @@ impl World<'_> {
             first_renewal: 2 * FIRST_OWN_REQUEST + (id.0 << 48) + (process << 32),
         };
         let mut driver = Driver::new(now, timers, parts);
+        if self.options.has_little_memory() {
+            driver.limit_memory(128 << (self.options.seed % 4));
+        }
         if !self.options.takes_shortcuts {
             driver.forgo_shortcuts();
         }
