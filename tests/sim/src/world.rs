@@ -66,7 +66,12 @@ pub fn run_traced(options: Options, listener: Listener<'_>) -> Result<Report, Vi
 /// # Errors
 /// Same as [`run`].
 pub fn run_tenants(options: Options) -> Result<Report, Violation> {
-    World::new(options, Trace(None)).run(World::run_tenants)
+    let mut with_one = 0;
+    World::new(options, Trace(None)).run(|world| {
+        with_one = world.run_one_connection()?;
+        Ok(())
+    })?;
+    World::new(options, Trace(None)).run(|world| world.run_many_connections(with_one))
 }
 
 /// Returns true if in the cloud of this seed a member misses entries while a few writes fill short, narrow links.
@@ -148,7 +153,7 @@ impl<'a> World<'a> {
 
     fn run(
         mut self,
-        phases: fn(&mut Self) -> Result<(), BrokenProperty>,
+        phases: impl FnOnce(&mut Self) -> Result<(), BrokenProperty>,
     ) -> Result<Report, Violation> {
         let result = catch_unwind(AssertUnwindSafe(|| phases(&mut self)));
         let result = result.unwrap_or_else(|panic| {

@@ -1,5 +1,9 @@
-//! Two users share full links. The busy one has 50 writers, first on one connection and then on 50.
+//! Two users share full links. The busy one has 50 writers, on one connection or on 50.
+//!
+//! Each of the two runs needs a new cluster. The leader's write window depends on the commits that it has measured
+//! before, and a wider window slows down the quiet user beside any number of connections.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftery_raft::MemberId;
@@ -11,9 +15,9 @@ use crate::world::{BrokenProperty, World};
 
 const BUSY_WRITERS: u8 = 50;
 /// The time for the queues to fill.
-const WARM_UP_TIME: Duration = Duration::from_secs(2);
-const MEASURED_TIME: Duration = Duration::from_secs(6);
-const DRAIN_TIME: Duration = Duration::from_secs(8);
+const WARM_UP_TIME: Duration = Duration::from_millis(500);
+const MEASURED_TIME: Duration = Duration::from_secs(3);
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(8);
 /// The sizes of the quiet user's values and of the busy user's. Small and large writes have separate queues.
 const VALUE_BYTES: [(usize, usize); 2] = [(20_000, 40_000), (3_000, 12_000)];
 
@@ -28,7 +32,50 @@ struct Writer {
 }
 
 impl World<'_> {
-    pub(in crate::world) fn run_tenants(&mut self) -> Result<(), BrokenProperty> {
+    /// Returns the number of the quiet user's writes beside one connection.
+    pub(in crate::world) fn run_one_connection(&mut self) -> Result<u64, BrokenProperty> {
+        let (quiet, mut busy) = self.place_tenants()?;
+        let is_spread = busy[0].member != busy[1].member;
+        for writer in &mut busy {
+            writer.connection = 0;
+            if is_spread {
+                writer.member = quiet.member;
+            }
+        }
+        self.count_writes(quiet, busy)
+    }
+
+    /// `with_one` is the result of [`World::run_one_connection`] for the same seed.
+    pub(in crate::world) fn run_many_connections(
+        &mut self,
+        with_one: u64,
+    ) -> Result<(), BrokenProperty> {
+        let (quiet, busy) = self.place_tenants()?;
+        let members = BTreeSet::from_iter(busy.iter().map(|writer| writer.member));
+        let leader = self.leader().expect("all members serve");
+        let with_many = self.count_writes(quiet, busy)?;
+        let what = format!(
+            "the quiet user at {} makes {with_one} writes beside one connection, and {with_many} beside \
+             {BUSY_WRITERS} connections to {members:?}; {leader} leads",
+            quiet.member
+        );
+        println!("{what}");
+        // Each write may take a third longer.
+        if with_one == 0 || with_many * 4 < with_one * 3 {
+            return Err(("connections gain no turns", what));
+        }
+        let end = self.now + DRAIN_TIME_MAX;
+        while let left @ 1.. = self.cloud().calls.len() {
+            if self.now >= end {
+                return Err(("calls end", format!("{left} writes still wait")));
+            }
+            self.next_event()?;
+        }
+        self.converge()
+    }
+
+    /// Starts the cluster. Returns the quiet writer and the busy ones, each with its own connection.
+    fn place_tenants(&mut self) -> Result<(Writer, Vec<Writer>), BrokenProperty> {
         let weather = Weather::steady();
         (self.size, self.next_member) = (weather.size(), MemberId(weather.size() as u64 + 1));
         self.cloud().weather = weather;
@@ -40,11 +87,7 @@ impl World<'_> {
         let case = (self.options.seed % 12) as usize;
         let (quiet_bytes, busy_bytes) = VALUE_BYTES[case / 6];
         let home = members[case % 2];
-        let (first, later) = match case % 3 {
-            0 => (members[0], &members[..1]),
-            1 => (members[1], &members[1..2]),
-            _ => (home, &members[..]),
-        };
+        let targets = [&members[..1], &members[1..2], &members[..]][case % 3];
         let writer = |user, member, connection, bytes| Writer {
             user,
             member,
@@ -53,24 +96,10 @@ impl World<'_> {
             call: None,
         };
         let quiet = writer(User::ALICE, home, BUSY_WRITERS, quiet_bytes);
-        let shared = (0..BUSY_WRITERS).map(|_| writer(User::BOB, first, 0, busy_bytes));
-        let spread = (0..BUSY_WRITERS).zip(later.iter().cycle());
-        let spread =
-            spread.map(|(connection, member)| writer(User::BOB, *member, connection, busy_bytes));
-
-        let with_one = self.count_writes(quiet, shared.collect())?;
-        let with_many = self.count_writes(quiet, spread.collect())?;
-        let what = format!(
-            "the quiet user at {home} makes {with_one} writes beside one connection to {first}, and {with_many} \
-             beside {BUSY_WRITERS} connections to {later:?}; {} leads",
-            members[0]
-        );
-        println!("{what}");
-        // Each write may take a third longer.
-        if with_one == 0 || with_many * 4 < with_one * 3 {
-            return Err(("connections gain no turns", what));
-        }
-        self.converge()
+        let busy = (0..BUSY_WRITERS).zip(targets.iter().cycle());
+        let busy =
+            busy.map(|(connection, member)| writer(User::BOB, *member, connection, busy_bytes));
+        Ok((quiet, busy.collect()))
     }
 
     /// Returns the number of writes that `quiet` completes in [`MEASURED_TIME`].
@@ -89,11 +118,7 @@ impl World<'_> {
             }
             self.next_event()?;
         }
-        self.run_for(DRAIN_TIME)?;
-        match self.cloud().calls.len() {
-            0 => Ok(count),
-            left => Err(("calls end", format!("{left} writes still wait"))),
-        }
+        Ok(count)
     }
 
     /// Returns true if the writer has begun another write.
