@@ -7,21 +7,20 @@ use raftery_replica::memory::container_limit_bytes;
 
 use crate::process;
 
-/// The interval while less than a third of the limit is in use.
-const RELAXED_INTERVAL: Duration = Duration::from_secs(1);
-const INTERVAL: Duration = Duration::from_millis(100);
+/// The next measurement comes before this growth can fill the free memory.
+const BYTES_PER_MILLISECOND: u64 = 1 << 20;
+const INTERVAL_MILLIS_MIN: u64 = 20;
+const INTERVAL_MILLIS_MAX: u64 = 1_000;
 
 /// Keeps the memory for clients in step with what the rest of the member uses.
 pub async fn monitor_memory(handle: Handle) {
     while handle.client_memory().is_limited() {
         let bytes = process::anonymous_bytes().unwrap_or(0);
         handle.balance_memory(bytes);
-        let is_relaxed = container_limit_bytes().is_none_or(|limit| bytes < limit / 3);
-        tokio::time::sleep(if is_relaxed {
-            RELAXED_INTERVAL
-        } else {
-            INTERVAL
-        })
-        .await;
+        let free = container_limit_bytes()
+            .unwrap_or(u64::MAX)
+            .saturating_sub(bytes);
+        let millis = (free / BYTES_PER_MILLISECOND).clamp(INTERVAL_MILLIS_MIN, INTERVAL_MILLIS_MAX);
+        tokio::time::sleep(Duration::from_millis(millis)).await;
     }
 }

@@ -89,22 +89,22 @@ impl Budget {
     }
 
     /// Returns how much open connections, streams and watchers may keep of what they have borrowed. This is more than
-    /// new ones may borrow, so that no connection is closed until half of the headroom is gone, or a peak nearly
-    /// reaches the limit.
+    /// new ones may borrow. A peak of uncounted memory lowers it only if it nearly reaches the limit.
     pub(in crate::limits) fn kept_max(&self) -> u64 {
         self.limit.map_or(u64::MAX, |limit| {
-            let free = limit.saturating_sub(self.stored + self.lasting_other);
-            let before_kill = (limit - limit / 16).saturating_sub(self.stored + self.other);
-            (free - headroom(limit, free) / 2)
+            let before_kill = limit.saturating_sub(self.stored + self.other + headroom_min(limit));
+            let sizes = self.sizes();
+            let lendable = sizes.common.saturating_sub(sizes.withheld);
+            self.beside(self.lasting_other)
                 .min(before_kill)
-                .max(POOL_MEMORY_BYTES_MIN.min(self.sizes().common))
+                .max(lendable)
         })
     }
 
     fn beside(&self, other: u64) -> u64 {
         let within_limit = self.limit.map_or(u64::MAX, |limit| {
             let free = limit.saturating_sub(self.stored + other);
-            free - headroom(limit, free)
+            free.saturating_sub(headroom(limit, free))
         });
         within_limit.min(self.total).max(POOL_MEMORY_BYTES_MIN)
     }
@@ -112,5 +112,12 @@ impl Budget {
 
 /// Returns the part of the `free` memory that stays free for replicating and applying entries.
 fn headroom(limit: u64, free: u64) -> u64 {
-    (16 * MIB + limit / 8).min(free / 2)
+    (16 * MIB + limit / 8)
+        .min(free / 2)
+        .max(headroom_min(limit))
+}
+
+/// Covers what the member allocates until the next measurement, and until closed connections have freed their memory.
+fn headroom_min(limit: u64) -> u64 {
+    (limit / 8).min(32 * MIB + limit / 128)
 }

@@ -142,11 +142,11 @@ fn a_growing_store_closes_the_newest_connections_of_the_largest_user() {
     let greedy = connect_all(&memory, "greedy");
     let closed =
         |all: &[ConnectionMemory]| all.iter().filter(|it| it.evicted().is_cancelled()).count();
-    memory.balance(Instant::now(), 40 * MIB, 0);
+    memory.balance(Instant::now(), 30 * MIB, 0);
     assert_eq!(closed(&greedy), 0, "they still fit");
     memory.balance(Instant::now(), 140 * MIB, 0);
     let kept = (greedy.len() - closed(&greedy)) as u64 * CONNECTION_BYTES;
-    assert!((60 * MIB..80 * MIB).contains(&kept), "{kept}");
+    assert!((45 * MIB..55 * MIB).contains(&kept), "{kept}");
     assert_eq!(closed(&quiet) + closed(&[old]), 0);
 }
 
@@ -164,7 +164,7 @@ fn uncounted_memory_lowers_ceilings_only_if_it_lasts() {
         (budget.sizes().common, budget.sizes().withheld),
         (calm.common, 200 * MIB)
     );
-    assert_eq!(budget.kept_max(), 264 * MIB, "all that the limit can hold");
+    assert_eq!(budget.kept_max(), 260 * MIB, "all that the limit can hold");
     budget.observe(usage(216), Duration::from_secs(60));
     assert_eq!(
         (budget.sizes().withheld, budget.kept_max()),
@@ -212,4 +212,18 @@ fn a_greedy_tenant_leaves_room_for_whole_api_servers() {
     let greedy = connect_all(&memory, "greedy");
     assert!((alone * 7 / 8..alone).contains(&greedy.len()));
     assert!(connect_all(&memory, "tenant").len() > 10 * 60);
+}
+
+#[test]
+fn a_nearly_full_large_member_keeps_its_connections() {
+    let mut budget = Budget::new(Some(8_192 * MIB), 0).unwrap();
+    budget.observe(
+        Usage {
+            stored: 7_800 * MIB,
+            clients: 0,
+            process: 0,
+        },
+        Duration::ZERO,
+    );
+    assert!(budget.kept_max() > 150 * MIB);
 }

@@ -50,6 +50,7 @@ async fn a_user_that_takes_all_connections_locks_nobody_out() -> Outcome {
     let service = Profile::service(&prefix("calm")).with_certificate(issue(cluster, "calm")?);
     let (left, _) = calm.add_until_failure(&service).await?;
     println!("figure: a second user then gets {left} clients with a lease and a watch");
+    assert!(left >= API_SERVER_CONNECTIONS, "{left}");
     assert_eq!(calm.check().await?.interrupted, 0);
     check_refusal_is_reported(node).await?;
     Ok(limited.finish_step(&format!(
