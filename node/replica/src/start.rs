@@ -168,7 +168,7 @@ impl OpenedData {
             State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
         let hides_conflict = state.cluster.leaderships.last().is_some_and(|mark| {
             (evicted.base().index.next()..=evicted.last().index).contains(&mark.at().index)
-                && !marks.contains(&mark)
+                && !marks.contains(mark)
         });
         let dir = wal_dir(config);
         let reader = LogReader::new(RealFs, &dir);

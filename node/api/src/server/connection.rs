@@ -131,7 +131,10 @@ impl<S: Services> Server<S> {
                 // Probes and scrapes use HTTP/1, and must not queue behind the gRPC clients of their address.
                 let origin = format!("{address} {}", connection.first == HTTP2_PREFACE[..]);
                 let opened = memory.open(self.handshakes.is_some(), &origin);
-                turn = tokio::time::timeout(OPENING_TIME_MAX, opened).await.ok()?;
+                turn = tokio::time::timeout(OPENING_TIME_MAX, opened)
+                    .await
+                    .ok()?
+                    .ok()?;
             }
             Some((connection, client, services, turn))
         });
@@ -227,8 +230,10 @@ impl<S: Services> Server<S> {
         // A task of its own, since this one is polled for each request.
         let handle = services.client_handle().filter(|_| link.is_none());
         let due = OptionFuture::from(handle.cloned().map(|handle| {
-            let departure = Arc::clone(&departure);
-            AbortOnDropHandle::new(tokio::spawn(async move { departure.due(&handle).await }))
+            let (departure, place) = (Arc::clone(&departure), Arc::clone(place));
+            AbortOnDropHandle::new(tokio::spawn(
+                async move { departure.due(&handle, &place).await },
+            ))
         }));
         let bodies = link.is_none().then(RequestBodies::default);
         let connection = Paced::new(connection, bodies.clone());

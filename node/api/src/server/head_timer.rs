@@ -113,7 +113,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_short_limit_begins_with_the_head() {
-        let places = Places::new(PortMetrics::new("client", &Metrics::new()), 8, false);
+        let places = Places::new(PortMetrics::new("client", &Metrics::new()), 8, u64::MAX);
         let timer = HeadTimer::new(Arc::new(places.take(CallerAddress::User(1)).unwrap()));
         // The previous request doesn't count.
         timer.note_read();

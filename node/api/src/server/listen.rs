@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::join;
 use raftery_config::{ListenAddress, ListenUrl};
+use raftery_replica::memory::MemoryPlan;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::steps::Step;
 use tokio::task::JoinSet;
@@ -29,6 +30,9 @@ use crate::server::port_metrics::PortMetrics;
 use crate::server::standby::Standby;
 use crate::server::tls::PortTls;
 
+/// Limit on the opening connections of a port with TLS. Each one holds buffers, and in a longer queue all
+/// handshakes could run out of time.
+const TLS_OPENING_MAX: u64 = 1_024;
 /// Pause after the system could not accept a connection, for example for lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Shortest time between two warnings that a port accepts no connections.
@@ -74,12 +78,21 @@ impl<S: Services> Port<'_, S> {
     ) -> Result<Vec<SocketFile>, ListenError> {
         let purpose = self.purpose;
         let has_tls = self.urls.iter().any(ListenUrl::is_https);
-        let is_limited =
-            (self.services.client_handle()).is_some_and(|it| it.client_memory().is_limited());
+        // An opening connection holds no memory of the budget yet, and takes about a quarter of an open one's.
+        let plan = self
+            .services
+            .client_handle()
+            .map(|it| MemoryPlan::new(it.config()));
+        let in_memory = plan.map_or(u64::MAX, |it| it.connections_max() / 4);
+        let opening_max = if has_tls {
+            in_memory.min(TLS_OPENING_MAX)
+        } else {
+            in_memory
+        };
         let places = Places::new(
             PortMetrics::new(purpose, metrics),
             self.connections_max,
-            has_tls || is_limited,
+            opening_max,
         );
         let (mut standby, mut files) = (None, Vec::new());
         for url in self.urls {

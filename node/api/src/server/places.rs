@@ -17,9 +17,6 @@ use crate::server::port_metrics::PortMetrics;
 /// Limit on opening connections for each free place. Places must be left for new connections, since a
 /// displaced one takes a moment to close.
 const OPENING_PER_FREE_PLACE_MAX: u64 = 4;
-/// Limit on the opening connections of a port with TLS or with limited memory. Each one holds buffers, and in a
-/// longer queue all handshakes could run out of time.
-const OPENING_MAX: u64 = 1_024;
 /// One address leaves a quarter of the places to others, up to this many.
 const OTHER_ADDRESSES_MAX: u64 = 256;
 /// Idle connections give way once no more than this fraction (1/8) of the places is free.
@@ -45,7 +42,7 @@ pub(crate) enum NoPlace {
 pub(crate) struct Places {
     port: PortMetrics,
     connections_max: u64,
-    bounds_opening: bool,
+    opening_max: u64,
     taken: Mutex<Taken>,
 }
 
@@ -70,12 +67,12 @@ struct Client {
 }
 
 impl Places {
-    pub(crate) fn new(port: PortMetrics, connections_max: u64, bounds_opening: bool) -> Arc<Self> {
+    pub(crate) fn new(port: PortMetrics, connections_max: u64, opening_max: u64) -> Arc<Self> {
         (port.connections_max).set(connections_max.try_into().unwrap_or(i64::MAX));
         Arc::new(Self {
             port,
             connections_max,
-            bounds_opening,
+            opening_max,
             taken: Mutex::default(),
         })
     }
@@ -115,7 +112,7 @@ impl Places {
         let mut taken = self.taken();
         if !taken.by_address.get(&address).is_some_and(is_at_own_limit) {
             let free = self.connections_max.saturating_sub(self.connections());
-            let is_queue_full = self.bounds_opening && taken.opening >= OPENING_MAX;
+            let is_queue_full = taken.opening >= self.opening_max;
             if !is_queue_full && !is_crowded(taken.opening, free) {
                 return None;
             }
@@ -197,6 +194,10 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    pub(crate) fn is_port_half_free(&self) -> bool {
+        self.places.connections() <= self.places.connections_per_address_max() / 2
+    }
+
     /// Lets the connection give way to new ones until the result is dropped.
     pub(crate) fn begin_idle(&self) -> IdlePlace {
         let (close, displaced) = oneshot::channel();
@@ -267,7 +268,7 @@ mod tests {
     #[test]
     fn one_address_leaves_places_for_others() {
         let port = PortMetrics::new("metrics", &Metrics::new());
-        let places = Places::new(port.clone(), 8, false);
+        let places = Places::new(port.clone(), 8, u64::MAX);
         let [flood, mapped, probe, other]: [CallerAddress; 4] =
             ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "fd00::1"]
                 .map(|address| address.parse::<IpAddr>().expect("an address").into());
@@ -293,7 +294,7 @@ mod tests {
     #[test]
     fn a_flood_displaces_only_its_own_opening_connections() {
         for addresses in [1, 4] {
-            let places = Places::new(PortMetrics::new("client", &Metrics::new()), 40, false);
+            let places = Places::new(PortMetrics::new("client", &Metrics::new()), 40, u64::MAX);
             let connect = |host: u8| {
                 let address = CallerAddress::Ip([10, 0, 0, host].into());
                 places.make_room(address);
@@ -319,7 +320,7 @@ mod tests {
 
     #[test]
     fn idle_connections_give_way_only_when_few_places_are_left() {
-        let places = Places::new(PortMetrics::new("client", &Metrics::new()), 16, false);
+        let places = Places::new(PortMetrics::new("client", &Metrics::new()), 16, u64::MAX);
         let [first, second, new] = [1, 2, 3].map(CallerAddress::User);
         let take = |address| places.take(address).expect("free");
         let mut taken = vec![take(first), take(second), take(second), take(first)];
@@ -343,11 +344,11 @@ mod tests {
 
     #[test]
     fn handshakes_are_limited_although_places_are_free() {
-        for (bounds_opening, opening) in [(true, OPENING_MAX), (false, 2_000)] {
+        for (opening_max, opening) in [(1_024, 1_024), (u64::MAX, 2_000)] {
             let places = Places::new(
                 PortMetrics::new("client", &Metrics::new()),
                 10_000,
-                bounds_opening,
+                opening_max,
             );
             let address = CallerAddress::User(1_000);
             let mut flood = Vec::new();
@@ -356,7 +357,7 @@ mod tests {
                 flood.push(places.take(address).expect("free"));
             }
             assert_eq!(places.taken().opening, opening);
-            assert_eq!(flood[0].displaced.is_cancelled(), bounds_opening);
+            assert_eq!(flood[0].displaced.is_cancelled(), opening < 2_000);
         }
     }
 }

@@ -12,10 +12,12 @@ use axum::http::header::{AUTHORIZATION, USER_AGENT};
 use raftery_config::{ShedClients, TokenKind};
 use raftery_replica::availability::Shedding;
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::MemoryUse;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::time::{sleep, timeout};
 
 use crate::server::authority::has_request;
+use crate::server::places::Place;
 use crate::server::stream_move::GO_CLIENT_VERSION;
 
 /// No younger connection is sent away, so that a client that comes back causes few handshakes.
@@ -79,7 +81,7 @@ impl Departure {
     }
 
     /// Completes when the connection should get GOAWAY.
-    pub(super) async fn due(&self, handle: &Handle) {
+    pub(super) async fn due(&self, handle: &Handle, place: &Place) {
         loop {
             handle.wait_for_shedding(true).await;
             let age = self.opened_at.elapsed();
@@ -89,8 +91,14 @@ impl Departure {
             // Use extends a simple token only at this member, and some libraries never log in again.
             let would_lose_login = self.has_token.load(Ordering::Relaxed)
                 && matches!(handle.config().auth.token, TokenKind::Simple);
+            // A client whose watch stays needs a second connection, and may have no other member to go to.
+            let has_room = place.is_port_half_free()
+                && handle
+                    .client_memory()
+                    .pool(MemoryUse::Connections)
+                    .is_half_free();
             match (reason(handle), self.library.get()) {
-                (Some(Shedding::Slow(_)), _) if would_lose_login => {}
+                (Some(Shedding::Slow(_)), _) if would_lose_login || !has_room => {}
                 (None, _) | (Some(Shedding::Slow(_)), Some(Library::Tonic)) => {}
                 (Some(_), Some(Library::Tool)) => std::future::pending().await,
                 (Some(_), _) => return,

@@ -22,7 +22,7 @@ use self::metrics::PoolMetrics;
 use self::shares::{Shares, Ticket};
 pub use self::transfer::{InTransit, Transfer};
 use crate::error::RequestError;
-use crate::limits::caller::Caller;
+use crate::limits::caller::{Caller, User};
 use crate::limits::log_limit::LogLimit;
 use crate::metrics::Metrics;
 
@@ -146,6 +146,12 @@ impl Pool {
         (self.resource.lock().shares.lanes.amount_max(self.usage) / self.unit).min(self.counted_max)
     }
 
+    /// Returns true if clients could hold twice as much as they do.
+    #[must_use]
+    pub fn is_half_free(&self) -> bool {
+        self.metrics.used.get().cast_unsigned() <= self.counted_max() / 2
+    }
+
     /// Takes `amount` if `caller` may have it now.
     #[must_use]
     pub fn try_take(self: &Arc<Self>, caller: Caller, amount: u64) -> Option<Held> {
@@ -257,6 +263,17 @@ impl Pool {
     pub(crate) fn drop_stalled(&self, now: Instant, wanted: Option<(Caller, u64)>) {
         let wanted = wanted.map(|(caller, amount)| self.claim(caller, amount));
         self.resource.drop_stalled(now, wanted);
+    }
+
+    /// Returns the user of each connection that waits for the resource.
+    pub(super) fn waiting_users(&self) -> Vec<User> {
+        (self
+            .resource
+            .lock()
+            .shares
+            .waiting()
+            .map(|it| it.caller.user()))
+        .collect()
     }
 
     pub(super) fn count_drop(&self) {

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::clients::ClientMemory;
 use super::uses::{CONNECTION_BYTES, MemoryUse, TLS_BYTES};
+use crate::error::RequestError;
 use crate::limits::caller::{Caller, User};
 use crate::limits::pool::Held;
 
@@ -38,7 +39,10 @@ impl ConnectionMemory {
     }
 
     /// Takes the memory, or else waits for a guest's turn and returns it. Guests of different `origin` take turns.
-    pub async fn open(&self, has_tls: bool, origin: &str) -> Option<Held> {
+    ///
+    /// # Errors
+    /// [`RequestError::PoolFull`] if too many connections wait already.
+    pub async fn open(&self, has_tls: bool, origin: &str) -> Result<Option<Held>, RequestError> {
         let bytes = *self
             .bytes
             .get_or_init(|| CONNECTION_BYTES + u64::from(has_tls) * TLS_BYTES);
@@ -48,10 +52,16 @@ impl ConnectionMemory {
             .take_now(self.caller, bytes)
         {
             self.held.get_or_init(|| held);
-            return None;
+            return Ok(None);
         }
-        let guests = &self.clients.limited.as_ref()?.guests;
-        Some(guests.take(self.caller.of(User::named(origin)), 1).await)
+        let Some(limited) = &self.clients.limited else {
+            return Ok(None);
+        };
+        let turn = limited
+            .guest_turn(self.caller.of(User::named(origin)))
+            .await?;
+        self.retry(self.caller);
+        Ok(self.is_guest().then_some(turn))
     }
 
     /// Returns true if the connection is open and has no memory of its own.

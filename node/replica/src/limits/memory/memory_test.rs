@@ -24,7 +24,7 @@ fn caller(user: &str) -> Caller {
 
 fn connect(memory: &Arc<ClientMemory>, user: &str) -> Option<ConnectionMemory> {
     let connection = ConnectionMemory::new(memory, caller(user))?;
-    let guest = connection.open(false, "").now_or_never()?;
+    let guest = connection.open(false, "").now_or_never()?.ok()?;
     guest.is_none().then_some(connection)
 }
 
@@ -124,7 +124,14 @@ fn root_connects_after_many_users_have_taken_everything() {
     let users = Vec::from_iter((0..20).map(|user| connect_all(&memory, &user.to_string())));
     assert!(users[0].len() > 3_000 && users[1].len() > 10 && users[19].is_empty());
     let guest = ConnectionMemory::new(&memory, Caller::unique()).unwrap();
-    assert!(guest.open(false, "").now_or_never().unwrap().is_some());
+    assert!(
+        guest
+            .open(false, "")
+            .now_or_never()
+            .unwrap()
+            .unwrap()
+            .is_some()
+    );
     guest.retry(caller("0"));
     assert!(guest.is_guest());
     guest.retry(caller("root"));
@@ -226,4 +233,21 @@ fn a_nearly_full_large_member_keeps_its_connections() {
         Duration::ZERO,
     );
     assert!(budget.kept_max() > 150 * MIB);
+}
+
+#[test]
+fn few_guests_wait_and_another_origin_goes_ahead() {
+    let memory = limited(32);
+    let _full = connect_all(&memory, "a");
+    let all = [(); 100].map(|()| ConnectionMemory::new(&memory, caller("a")).unwrap());
+    let mut flood = Vec::from_iter(all[1..].iter().map(|it| Box::pin(it.open(false, "flood"))));
+    let mut ended = Vec::from_iter(flood.iter_mut().filter_map(FutureExt::now_or_never));
+    assert_eq!(
+        (ended.iter().flatten().count(), flood.len() - ended.len()),
+        (64, 16)
+    );
+    let mut probe = Box::pin(all[0].open(false, "probe"));
+    assert!((&mut probe).now_or_never().is_none());
+    ended.drain(..2);
+    assert!(matches!(probe.now_or_never(), Some(Ok(Some(_)))));
 }

@@ -111,6 +111,10 @@ impl<W> Shares<W> {
             .collect()
     }
 
+    pub(super) fn waiting(&self) -> impl Iterator<Item = Holder> {
+        self.turns.iter().map(|key| key.holder)
+    }
+
     pub(super) fn is_waiting(&self, holder: Holder) -> bool {
         let has_queue = |is_large| self.queues.contains_key(&QueueKey { holder, is_large });
         has_queue(false) || has_queue(true)
