@@ -20,7 +20,10 @@ pub(super) async fn close_without_memory(
     if turn.is_some() {
         tokio::time::sleep(GUEST_TIME).await;
         match memory.is_guest() {
-            true => close.cancel(),
+            true => {
+                memory.note_dismissal();
+                close.cancel();
+            }
             false => drop(turn.take()),
         }
     }

@@ -4,6 +4,7 @@ mod budget;
 mod clients;
 mod connection;
 mod container;
+mod guests;
 mod uses;
 
 use std::path::PathBuf;

@@ -9,20 +9,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::budget::{Budget, Usage};
+use super::guests::Guests;
 use super::uses::MemoryUse;
 use super::{MemoryPlan, container_limit_bytes};
-use crate::error::RequestError;
 use crate::limits::caller::Caller;
 use crate::limits::log_limit::LogLimit;
-use crate::limits::pool::{Held, Pool, Resource};
+use crate::limits::pool::{Pool, Resource};
 use crate::metrics::{Gauge, Metrics};
 
 /// More calls, streams or bytes of connections than the limits on connections permit.
 const UNLIMITED: u64 = 1 << 48;
-/// How many connections without memory of their own are served at a time. They live on the headroom.
-const GUESTS_MAX: u64 = 64;
-/// Waiting connections live on the headroom, too. One may wait for so many bytes of the budget.
-const BUDGET_BYTES_PER_WAITING_GUEST: u64 = 512 << 10;
 
 /// The memory of all clients of a node. With a limit, all pools borrow from one budget. Without one, each has a large
 /// fixed size.
@@ -40,7 +36,7 @@ pub(super) struct Limited {
     /// With the time of its last measurement.
     budget: Mutex<(Budget, Instant)>,
     resource: Arc<Resource>,
-    guests: Arc<Pool>,
+    pub(super) guests: Guests,
     /// The signals that close the connections.
     connections: Mutex<HashMap<Caller, CancellationToken>>,
     logged: LogLimit,
@@ -144,20 +140,14 @@ impl Limited {
         Self {
             resource: Resource::new(budget.sizes()),
             budget: Mutex::new((budget, Instant::now())),
-            guests: Arc::new(Pool::in_turns("guests", GUESTS_MAX, metrics)),
+            guests: Guests::new(metrics),
             connections: Mutex::default(),
             logged: LogLimit::default(),
         }
     }
 
-    /// Half of the queue is kept for origins that have nobody in it. A refused client backs off.
-    pub(super) async fn guest_turn(&self, guest: Caller) -> Result<Held, RequestError> {
-        let waiting_max = lock(&self.budget).0.for_clients() / BUDGET_BYTES_PER_WAITING_GUEST;
-        let origins = self.guests.waiting_users();
-        if origins.len() as u64 >= waiting_max >> u8::from(origins.contains(&guest.user())) {
-            return Err(self.guests.refuse());
-        }
-        Ok(self.guests.take(guest, 1).await)
+    pub(super) fn budget_bytes(&self) -> u64 {
+        lock(&self.budget).0.for_clients()
     }
 
     pub(super) fn connections(&self) -> MutexGuard<'_, HashMap<Caller, CancellationToken>> {

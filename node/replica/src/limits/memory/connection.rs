@@ -19,6 +19,7 @@ pub struct ConnectionMemory {
     clients: Arc<ClientMemory>,
     caller: Caller,
     bytes: OnceLock<u64>,
+    origin: OnceLock<User>,
     held: OnceLock<Held>,
     evicted: CancellationToken,
 }
@@ -33,6 +34,7 @@ impl ConnectionMemory {
             clients: Arc::clone(clients),
             caller,
             bytes: OnceLock::new(),
+            origin: OnceLock::new(),
             held: OnceLock::new(),
             evicted,
         })
@@ -57,8 +59,10 @@ impl ConnectionMemory {
         let Some(limited) = &self.clients.limited else {
             return Ok(None);
         };
+        let origin = *self.origin.get_or_init(|| User::named(origin));
         let turn = limited
-            .guest_turn(self.caller.of(User::named(origin)))
+            .guests
+            .turn(self.caller, origin, limited.budget_bytes())
             .await?;
         self.retry(self.caller);
         Ok(self.is_guest().then_some(turn))
@@ -68,6 +72,13 @@ impl ConnectionMemory {
     #[must_use]
     pub fn is_guest(&self) -> bool {
         self.held.get().is_none() && self.bytes.get().is_some()
+    }
+
+    /// Notes that this guest is sent away, so that other origins go ahead of its next connections.
+    pub fn note_dismissal(&self) {
+        if let (Some(limited), Some(origin)) = (&self.clients.limited, self.origin.get()) {
+            limited.guests.note_dismissal(*origin);
+        }
     }
 
     /// Lets a guest try again, as the user of one of its requests.

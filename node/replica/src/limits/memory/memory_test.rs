@@ -240,7 +240,13 @@ fn few_guests_wait_and_another_origin_goes_ahead() {
     let memory = limited(32);
     let _full = connect_all(&memory, "a");
     let all = [(); 100].map(|()| ConnectionMemory::new(&memory, caller("a")).unwrap());
-    let mut flood = Vec::from_iter(all[1..].iter().map(|it| Box::pin(it.open(false, "flood"))));
+    let origins = Vec::from_iter((0..100).map(|at| at.to_string()));
+    for (guest, origin) in all[1..].iter().zip(&origins) {
+        drop(guest.open(false, origin).now_or_never());
+        guest.note_dismissal();
+    }
+    let returning = all[1..].iter().zip(&origins);
+    let mut flood = Vec::from_iter(returning.map(|(it, origin)| Box::pin(it.open(false, origin))));
     let mut ended = Vec::from_iter(flood.iter_mut().filter_map(FutureExt::now_or_never));
     assert_eq!(
         (ended.iter().flatten().count(), flood.len() - ended.len()),
