@@ -7,7 +7,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use raftery_api::NodeTls;
-use raftery_config::{CertificateSource, ConfigError, NodeConfig};
+use raftery_config::{CertificateSource, ConfigError, LogOutput, NodeConfig};
+use raftery_etcd_file::EtcdFile;
 use raftery_fs::RealFs;
 use raftery_login::JwtKeys;
 use rustix::fs::{Access, access};
@@ -62,8 +63,16 @@ fn check(mut config: NodeConfig) -> Result<()> {
         config.harmful_overrides.is_empty(),
         ConfigError::Overrides(config.harmful_overrides)
     );
+    let has_data = config.data_dir.join("member/snap/db").is_file();
+    if let Some(dir) = config.wal_dir.as_ref().filter(|_| has_data) {
+        ensure!(
+            dir.is_dir(),
+            "{} does not exist; give --wal-dir the value that etcd has",
+            dir.display()
+        );
+    }
     // etcd's data overrules the settings that list the members.
-    if !config.data_dir.join("member/snap/db").is_file() {
+    if !has_data {
         print(&format!(
             "Warning: found no data of etcd in {}",
             config.data_dir.display()
@@ -72,9 +81,31 @@ fn check(mut config: NodeConfig) -> Result<()> {
             config.check_first_start()?;
         }
     }
-    match config.import.file {
-        Some(_) => drop(open_source(&config, None)?),
-        None => print("To check etcd's data as well, add --import-file with a snapshot."),
+    for output in &config.log.outputs {
+        if let LogOutput::File(path) = output
+            && let Some(dir) = path.parent().filter(|it| !it.as_os_str().is_empty())
+        {
+            ensure!(
+                dir.is_dir(),
+                "the directory of the log file {} does not exist; create it",
+                path.display()
+            );
+        }
+    }
+    let Some(file) = &config.import.file else {
+        print("To check etcd's data as well, add --import-file with a snapshot.");
+        return Ok(());
+    };
+    drop(open_source(&config, None)?);
+    if has_data && file.is_file() {
+        for member in EtcdFile::open(file)?.members()? {
+            ensure!(
+                !member.is_learner,
+                "member {:x} is a learner; promote or remove it in etcd",
+                member.id
+            );
+        }
+        print("Start the node without --import-file, or it loses the writes after this snapshot.");
     }
     Ok(())
 }

@@ -71,16 +71,19 @@ impl Sightings {
                 "RafteryMemoryNearlyFull",
             ),
         };
+        let compact = match view.compact_revision < view.revision {
+            true => format!("run {}", self.command(Step::Compact(view.revision))),
+            false => "write any key and compact again".to_owned(),
+        };
         let text = format!(
             "They take {}. With a limit of {}, new keys are rejected at {}. Raise the limit, or find the prefixes with \
-             the most keys with {} and delete some. To free up to {} of old revisions, run {}, which cancels watches \
+             the most keys with {} and delete some. To free up to {} of old revisions, {compact}, which cancels watches \
              that lag behind.",
             size(memory.bytes),
             size(memory.limit_bytes),
             size(memory.bytes_max),
             self.command(Step::ShowUsage),
             size(memory.bytes.saturating_sub(memory.live_bytes)),
-            self.command(Step::Compact(view.revision))
         );
         Some(Finding::new(level, title, text).with_runbook(runbook))
     }

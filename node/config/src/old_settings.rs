@@ -65,7 +65,7 @@ const SWITCHES: [(&str, Fate); 11] = [
 ];
 
 /// Flags that take a value.
-const VALUED: [(&str, Fate); 26] = [
+const VALUED: [(&str, Fate); 28] = [
     ("discovery", Fate::Unsupported(DISCOVERY)),
     ("discovery-proxy", Fate::Unsupported(DISCOVERY)),
     ("experimental-backend-bbolt-freelist-type", Fate::Ignored),
@@ -98,6 +98,11 @@ const VALUED: [(&str, Fate); 26] = [
     ),
     ("experimental-downgrade-check-time", Fate::Ignored),
     ("experimental-enable-v2v3", NO_V2),
+    (
+        "experimental-max-learners",
+        Fate::Lost("use --max-learners"),
+    ),
+    ("experimental-wait-cluster-ready-timeout", Fate::Ignored),
     ("experimental-snapshot-catchup-entries", Fate::Ignored),
     (
         "experimental-warning-apply-duration",

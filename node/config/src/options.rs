@@ -301,7 +301,7 @@ options! {
         /// number of revisions in revision mode (1000). 0 disables it [default: 0].
         auto_compaction_retention: CompactionRetention = "TIME|COUNT",
         /// Mode of automatic compaction: periodic, revision or quota. quota takes no retention, and compacts the
-        /// older half of the history when the quota is nearly reached [default: periodic].
+        /// older half of the history when the quota or the memory runs short [default: periodic].
         auto_compaction_mode: CompactionMode = "MODE",
         /// Maximum number of learners in the cluster [default: 1].
         max_learners: usize = "COUNT",

@@ -76,17 +76,29 @@ impl DataDir {
         let file = EtcdFile::open(&self.member.join("snap/db"))?;
         let applied_index = file.consistent_index()?.min(u64::MAX - 1);
         let owner = wal::check_applied(&self.wal, applied_index)?;
-        let decode = |pair: Result<(_, bytes::Bytes), FileError>| {
-            let member = serde_json::from_slice(&pair?.1);
-            member.map_err(|_| FileError::damaged("its list of members is malformed"))
-        };
-        let members = file.pairs("members").take(MEMBERS_MAX).map(decode);
         let members = EtcdMembers {
             cluster_id: owner.cluster_id,
             own_id: owner.member_id,
             applied_index,
-            members: members.collect::<Result<_, _>>()?,
+            members: file.members()?,
         };
         Ok((file, members))
+    }
+}
+
+impl EtcdFile {
+    /// Returns the members of the cluster that wrote this file.
+    ///
+    /// # Errors
+    /// If the file is unreadable or damaged.
+    pub fn members(&self) -> Result<Vec<EtcdMember>, FileError> {
+        let decode = |pair: Result<(_, bytes::Bytes), FileError>| {
+            let member = serde_json::from_slice(&pair?.1);
+            member.map_err(|_| FileError::damaged("its list of members is malformed"))
+        };
+        self.pairs("members")
+            .take(MEMBERS_MAX)
+            .map(decode)
+            .collect()
     }
 }

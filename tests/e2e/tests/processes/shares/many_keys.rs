@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::TIMEOUT;
 use super::crowd::{Crowd, Profile};
-use super::limited::{LimitedCluster, scaled_mib};
+use super::limited::LimitedCluster;
 
 const PREFIX: &str = "/jobs/";
 const BATCH_KEYS: usize = 1_024;
@@ -142,7 +142,7 @@ impl Store {
     async fn start() -> Result<Self> {
         let mut cluster = Cluster::new(3)?;
         cluster.set("auto-compaction-mode", "quota");
-        let limited = LimitedCluster::start(cluster, scaled_mib(256)).await?;
+        let limited = LimitedCluster::start(cluster, 256).await?;
         Ok(Self {
             client: connect(&limited).await?,
             limited,
