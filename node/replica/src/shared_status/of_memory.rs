@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use raftery_state::StoredMemory;
+use raftery_fs::RealFs;
 use raftery_state::auth::Auth;
-
-use crate::data::state_lock::State;
+use raftery_state::{State, StoredMemory};
 
 #[derive(Debug, Default)]
 pub(crate) struct PublishedMemory {
@@ -23,13 +22,13 @@ struct Details {
 }
 
 impl PublishedMemory {
-    pub(super) fn new(state: &State) -> Self {
+    pub(super) fn new(state: &State<RealFs>) -> Self {
         let memory = Self::default();
         memory.publish(state);
         memory
     }
 
-    pub(crate) fn publish(&self, state: &State) {
+    pub(crate) fn publish(&self, state: &State<RealFs>) {
         let (mut details, auth) = (self.details(), &state.cluster.auth);
         if details.auth.as_ptr() != Arc::as_ptr(auth) {
             details.auth = Arc::downgrade(auth);
