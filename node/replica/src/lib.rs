@@ -17,6 +17,7 @@ mod background;
 pub mod client;
 mod clock;
 mod data;
+mod disk_share;
 pub mod error;
 mod events;
 pub mod grpc_status;

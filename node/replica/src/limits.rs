@@ -3,7 +3,6 @@
 pub mod accounts;
 pub mod answers;
 pub mod caller;
-pub(crate) mod disk_share;
 pub mod log_limit;
 pub mod memory;
 pub(crate) mod pieces;

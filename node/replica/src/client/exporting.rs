@@ -16,9 +16,9 @@ use tracing::{info, warn};
 
 use super::Client;
 use crate::data::state_lock::State;
+use crate::disk_share::DiskShare;
 use crate::error::RequestError;
 use crate::handle::Header;
-use crate::limits::disk_share::DiskShare;
 use crate::running::RunningMember;
 use crate::user_table;
 

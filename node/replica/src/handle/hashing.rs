@@ -5,8 +5,8 @@ use std::sync::Arc;
 use raftery_store::KvHash;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
+use crate::disk_share::DiskShare;
 use crate::error::RequestError;
-use crate::limits::disk_share::DiskShare;
 use crate::running::RunningMember;
 
 /// Returns the hash of all keys up to `revision`. Stops early if the caller has given up waiting.

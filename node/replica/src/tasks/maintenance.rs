@@ -28,8 +28,8 @@ use tracing::{debug, warn};
 use super::scans::Scans;
 use crate::data::reserve::release_last_reserve;
 use crate::data::state_lock::StateLock;
+use crate::disk_share::DiskShare;
 use crate::events::EventSender;
-use crate::limits::disk_share::DiskShare;
 use crate::metrics::{Counter, Gauge, Histogram, Metrics};
 use crate::shared_status::SharedStatus;
 

@@ -18,8 +18,8 @@ use super::snapshot::SnapshotEvent;
 use super::{codec, membership_codec};
 use crate::data::identity::LocalMember;
 use crate::data::state_lock::StateLock;
+use crate::disk_share::DiskShare;
 use crate::events::EventSender;
-use crate::limits::disk_share::DiskShare;
 use crate::shared_status::SharedStatus;
 
 /// The size of a snapshot chunk. The receiver waits only 30 s for each.
