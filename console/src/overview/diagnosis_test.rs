@@ -244,6 +244,7 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         }), "Failed requests", ["Failed requests on all members", "(10 %) failed in the last 30 s, mostly with \"too many", REPORT]),
         (Members(|it| process(it).anonymous_bytes = Some(500 << 20)), "Low memory", ["Low memory", "500Mi of its limit of 512Mi", CONSOLE]),
         (Members(|it| recent(it).memory_refusals = 400), "Low memory", ["Low memory", "400 requests", CONSOLE]),
+        (Members(|it| recent(it).connection_refusals = 9), "RafteryClientsRefused", ["Clients are rejected", "connections is 9", CONSOLE]),
         (Members(|it| process(it).connections = 750), "Too many connections", ["Too many connections", "750 of at most 1000", CONSOLE]),
     ]
 }

@@ -49,7 +49,7 @@ pub(super) struct Symptom {
 }
 
 /// Causes come before their effects.
-const SYMPTOMS: [Symptom; 13] = [
+const SYMPTOMS: [Symptom; 14] = [
     Symptom {
         title: DISK_FULL,
         level: Level::Bad,
@@ -113,6 +113,14 @@ const SYMPTOMS: [Symptom; 13] = [
         level: Level::Warning,
         runbook: "Too many connections",
         evidence: |view, _| many_connections(view),
+        advice: "Look for a client that leaks connections, or raise the limits on memory and open files. {} lists the clients.",
+        step: Step::OpenConsole,
+    },
+    Symptom {
+        title: "Clients are rejected",
+        level: Level::Warning,
+        runbook: "RafteryClientsRefused",
+        evidence: |view, _| refused_clients(view),
         advice: "Look for a client that leaks connections, or raise the limits on memory and open files. {} lists the clients.",
         step: Step::OpenConsole,
     },
@@ -285,15 +293,15 @@ fn low_memory(view: &MemberResponse) -> Option<String> {
 }
 
 fn many_connections(view: &MemberResponse) -> Option<String> {
-    let (recent, process) = (view.recent?, view.process?);
-    let (open, refused) = (process.connections, recent.connection_refusals);
-    match process.connections_max {
-        Some(limit) if reaches(open, CONNECTIONS_PERCENT_MAX, limit) => Some(format!(
-            "{open} of at most {limit} client connections are open"
-        )),
-        _ => (refused > 0)
-            .then(|| format!("the number of recently refused or closed connections is {refused}")),
-    }
+    let (open, limit) = (view.process?.connections, view.process?.connections_max?);
+    reaches(open, CONNECTIONS_PERCENT_MAX, limit)
+        .then(|| format!("{open} of at most {limit} client connections are open"))
+}
+
+fn refused_clients(view: &MemberResponse) -> Option<String> {
+    let refused = view.recent?.connection_refusals;
+    (refused > 0)
+        .then(|| format!("the number of recently refused or closed connections is {refused}"))
 }
 
 fn failed_requests(view: &MemberResponse) -> Option<String> {

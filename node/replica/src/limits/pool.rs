@@ -146,6 +146,12 @@ impl Pool {
         (self.resource.lock().shares.lanes.amount_max(self.usage) / self.unit).min(self.counted_max)
     }
 
+    /// Returns how many requests were refused or dropped so far.
+    #[must_use]
+    pub fn refusals(&self) -> u64 {
+        self.metrics.refused.get() + self.metrics.dropped.get()
+    }
+
     /// Returns true if clients could hold twice as much as they do.
     #[must_use]
     pub fn is_half_free(&self) -> bool {

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use raftery_proto::insight as pb;
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::MemoryUse;
 use raftery_replica::metrics::{Histogram, Metrics};
 use tokio::time::Instant;
 
@@ -71,7 +72,9 @@ impl Counters {
 
     pub(super) fn read(&self) -> Reading {
         let port = &self.client_port;
-        let connection_refusals = port.refused_connections.get() + port.displaced_connections.get();
+        let memory = self.handle.client_memory().pool(MemoryUse::Connections);
+        let connection_refusals =
+            memory.refusals() + port.refused_connections.get() + port.displaced_connections.get();
         Reading {
             at: Instant::now(),
             requests: Durations::read(&self.pages[0]),
