@@ -14,6 +14,8 @@ use crate::limits::pool::Sizes;
 const MIB: u64 = 1 << 20;
 /// The least that is set aside for memory that nobody counts: stacks, buffers, the log, and the allocator's waste.
 const OTHER_BYTES_MIN: u64 = 16 * MIB;
+/// Closing the last connections would save little, and cut off the clients that delete keys.
+const KEPT_BYTES_MIN: u64 = 6 * MIB;
 /// The reserves follow the clients' memory within these bounds.
 const RESERVE_BASE_BYTES: [u64; 2] = [128 * MIB, 1_024 * MIB];
 /// The reserve of root, the backup and monitoring, out of [`RESERVE_PARTS`].
@@ -98,6 +100,7 @@ impl Budget {
             self.beside(self.lasting_other)
                 .min(before_kill)
                 .max(lendable)
+                .max(KEPT_BYTES_MIN)
         })
     }
 

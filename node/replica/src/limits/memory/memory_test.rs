@@ -257,3 +257,11 @@ fn few_guests_wait_and_another_origin_goes_ahead() {
     ended.drain(..2);
     assert!(matches!(probe.now_or_never(), Some(Ok(Some(_)))));
 }
+
+#[test]
+fn a_delete_in_a_full_store_leaves_its_clients_connected() {
+    let memory = limited(256);
+    let clients = [(); 100].map(|()| connect(&memory, "app").unwrap());
+    memory.balance(Instant::now(), 204 * MIB, 235 * MIB);
+    assert!(!clients.iter().any(|it| it.evicted().is_cancelled()));
+}
