@@ -169,14 +169,14 @@ groups:
       runbook_url: docs/guides/runbooks.md#rafterymemoryfull
   - alert: RafteryClientsRefused
     expr: >-
-      sum by (namespace, raftcluster, pod) (increase(raftery_pool_refused_total{pool=~"connections|streams|watchers"}[5m])) > 0
-      or sum by (namespace, raftcluster, pod) (increase(raftery_pool_dropped_total{pool="connections"}[5m])) > 0
-      or sum by (namespace, raftcluster, pod) (increase(raftery_connections_refused_total{port="client"}[5m])) > 0
+      sum by (namespace, raftcluster, instance) (increase(raftery_pool_refused_total{pool=~"connections|streams|watchers"}[5m])) > 0
+      or sum by (namespace, raftcluster, instance) (increase(raftery_pool_dropped_total{pool="connections"}[5m])) > 0
+      or sum by (namespace, raftcluster, instance) (increase(raftery_connections_refused_total{port="client"}[5m])) > 0
     for: 2m
     labels: {severity: warning}
     annotations:
       summary: A member has no room for more clients.
-      description: "{{ $labels.pod }} rejects connections, streams or watchers, usually for lack of memory."
+      description: "{{ $labels.instance }} rejects connections, streams or watchers, usually for lack of memory."
       runbook_url: docs/guides/runbooks.md#rafteryclientsrefused
 
 - name: raftery-certificates
