@@ -47,6 +47,7 @@ etcdctl() { command etcdctl --dial-timeout=1m --command-timeout=1m "$@"; }
 
 # A reader restores on hosts whose configuration is as without-kubernetes.md has left it. Nodes start only in the background.
 raftery-node() {
+  if [ "${1:-}" = check ]; then command raftery-node "$@"; return; fi
   [[ $* != *--wait-for-import* && $* != *--import-file* ]] || set -- --config-file="$work/installed.yaml" "$@"
   exec raftery-node "$@"
 }
