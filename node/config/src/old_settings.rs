@@ -8,7 +8,7 @@ use crate::options::{Options, variable_of};
 use crate::other_settings::{DISCOVERY, GivenSetting, OtherSettings};
 use crate::values::parse_switch;
 
-/// What has become of a setting.
+/// Describes how the node handles an old setting.
 #[derive(Clone, Copy)]
 enum Fate {
     /// It has lost [`PREFIX`]. The function stores a value, and returns `None` if that is invalid.

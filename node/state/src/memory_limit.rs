@@ -39,7 +39,7 @@ pub struct MemoryLimit {
     pub compacts: bool,
 }
 
-/// What happens to a write.
+/// The result of the memory check for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryVerdict {
     /// It is proposed.

@@ -42,7 +42,7 @@ pub enum Growth {
     Cleanup,
 }
 
-/// What a write needs.
+/// The memory that a write needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryNeed {
     /// The kind of the write.

@@ -308,7 +308,7 @@ impl KeyHistory {
             match writes[..] {
                 [only] => *self = Self::One(only, *newest),
                 [first, last] if last.is_tombstone() => *self = Self::Deleted([first, last]),
-                // Free the memory of a key that used to have more writes.
+                // Free the capacity that the remaining writes do not need.
                 _ if writes.capacity() > writes.len() + writes.len() / SPARE_FRACTION + 1 => {
                     // With mimalloc, `shrink_to` frees nothing unless the size is halved.
                     *self = Self::Many(writes.clone(), *newest);

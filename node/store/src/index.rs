@@ -55,7 +55,7 @@ pub(crate) struct Index {
     /// The number of changes at the start of `changed` that were swept but remain: those at
     /// `compact_revision`.
     swept: usize,
-    /// What lagging watchers have found out about their ranges.
+    /// The results of range walks, which lagging watchers share.
     pub(crate) walks: Mutex<SharedWalks>,
     pub(crate) logical_bytes: u64,
     pub(crate) live_bytes: u64,

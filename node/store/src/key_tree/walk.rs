@@ -10,7 +10,7 @@ use crate::key_range::KeyBounds;
 #[derive(Debug)]
 pub(crate) struct Walk<'a> {
     revision: i64,
-    /// What is left of the range. The last part comes first.
+    /// The unvisited parts of the range. The last part comes first.
     parts: Vec<Part<'a>>,
 }
 

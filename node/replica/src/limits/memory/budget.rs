@@ -28,7 +28,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(120);
 pub(in crate::limits) struct Usage {
     /// The index, leases and other replicated state.
     pub(in crate::limits) stored: u64,
-    /// What the pools have granted.
+    /// The memory that the pools have granted.
     pub(in crate::limits) clients: u64,
     /// The anonymous memory of the process, as the kernel reports it.
     pub(in crate::limits) process: u64,
@@ -39,7 +39,7 @@ pub(in crate::limits) struct Usage {
 pub(in crate::limits) struct Budget {
     /// The container's limit.
     limit: Option<u64>,
-    /// What clients may have while the store is empty.
+    /// The budget for clients while the store is empty.
     pub(super) total: u64,
     stored: u64,
     /// Memory that nobody counts.

@@ -2,13 +2,13 @@
 
 use crate::limits::pool::Ceiling;
 
-/// What an open stream or a waiting lock counts for, without its events.
+/// The memory charged for an open stream or a waiting lock, without its events.
 pub const STREAM_BYTES: u64 = 12 << 10;
-/// What a connection counts for, without its calls. This includes the kernel's socket.
+/// The memory charged for a connection, without its calls. This includes the kernel's socket.
 pub(super) const CONNECTION_BYTES: u64 = 32 << 10;
 /// What TLS adds to a connection.
 pub(super) const TLS_BYTES: u64 = 10 << 10;
-/// What a call in flight counts for, without a large request or response.
+/// The memory charged for a call in flight, without a large request or response.
 pub(super) const CALL_BYTES: u64 = 16 << 10;
 /// Reserves are measured in this fraction of the clients' memory.
 pub(super) const RESERVE_PARTS: u64 = 256;
