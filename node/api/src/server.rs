@@ -17,6 +17,7 @@ pub(crate) mod listen;
 mod listener;
 pub(crate) mod long_stream;
 pub(crate) mod messages;
+mod overload;
 mod pings;
 mod places;
 pub(crate) mod port_metrics;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::OptionFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
 use raftery_replica::handle::Handle;
@@ -33,6 +33,7 @@ use crate::server::handshakes::Handshakes;
 use crate::server::head_timer::{HeadTimer, IDLE_TIME_MAX};
 use crate::server::http1::Http1Link;
 use crate::server::listener::Accepted;
+use crate::server::overload::RequestExecutor;
 use crate::server::pings::PingLimit;
 use crate::server::places::Place;
 use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
@@ -60,7 +61,7 @@ const CANCELLED_REQUESTS_MAX: usize = 512;
 const CONTINUED_REQUESTS_MAX: usize = 16 * CANCELLED_REQUESTS_MAX;
 
 /// The HTTP server of a port.
-pub(crate) type HttpServer = auto::Builder<TokioExecutor>;
+pub(crate) type HttpServer = auto::Builder<RequestExecutor>;
 
 /// Creates a server for HTTP/1.1 and HTTP/2. Its limits permit what Go's clients do, which send all
 /// requests over one connection and may cancel all of them at once.
@@ -71,7 +72,7 @@ pub(crate) fn http_server(config: &NodeConfig) -> HttpServer {
         config.grpc_keepalive_timeout,
     );
     let pings = !interval.is_zero() && !timeout.is_zero();
-    let mut server = HttpServer::new(TokioExecutor::new());
+    let mut server = HttpServer::new(RequestExecutor);
     server
         .http1()
         // Connections of HTTP/1 replace this timer with a `HeadTimer`.

@@ -25,6 +25,7 @@ use crate::server::Services;
 use crate::server::connection::{Server, http_server};
 use crate::server::handshakes::Handshakes;
 use crate::server::listener::Listener;
+use crate::server::overload::{ClientTasks, run_connection};
 use crate::server::places::Places;
 use crate::server::port_metrics::PortMetrics;
 use crate::server::standby::Standby;
@@ -216,6 +217,7 @@ impl<S: Services> Acceptor<S> {
             step,
         } = self;
         let connections = TaskTracker::new();
+        let client_tasks = server.services.client_handle().map(|_| ClientTasks::new());
         let mut next_warning = Instant::now();
         let mut report = |reason: &dyn Display| {
             if next_warning <= Instant::now() {
@@ -248,6 +250,7 @@ impl<S: Services> Acceptor<S> {
                     // Without a second descriptor, the connection only stays open during a hang.
                     let registration = standby.as_ref().map(|to| to.add_connection(&stream));
                     let served = Arc::clone(&server).serve(stream, place, stop.clone());
+                    let served = run_connection(client_tasks.clone(), served);
                     connections.spawn(step.clone().run(served).map(|()| drop(registration)));
                 }
                 Err(refused) => report(&refused),
