@@ -19,8 +19,10 @@ const IDLE_BYTES: u64 = 20 * MIB;
 const RESERVE_BYTES_MAX: u64 = 128 * MIB;
 /// The log and the buffers take 1/8 of the limit under load, up to this.
 const WORKING_BYTES_MAX: u64 = 192 * MIB;
-/// A delete of all keys takes 1/5 of the limit. More than this is not kept free for it.
+/// A delete of all keys takes up to 1/5 of the limit. More than this is not kept free for it.
 const DELETE_BYTES_MAX: u64 = 48 * MIB;
+/// A hash or a snapshot of a full store takes about this fraction (1/48) of the limit.
+const HASH_FRACTION: u64 = 48;
 /// A compaction must free this fraction (1/20) of the limit: a tenth of the size at which it is due.
 const COMPACTION_FRACTION: u64 = 20;
 /// After a compaction, one write is admitted for so many bytes of the limit.
@@ -59,7 +61,9 @@ impl MemoryLimit {
         let reserve = IDLE_BYTES + (self.bytes / 32).min(RESERVE_BYTES_MAX);
         let highest = self.bytes.saturating_sub(reserve).max(self.bytes / 2);
         let working = (self.bytes / 8).min(WORKING_BYTES_MAX);
-        let room = working.max((self.bytes / 5).min(DELETE_BYTES_MAX));
+        let room = working
+            .max((self.bytes / 5).min(DELETE_BYTES_MAX))
+            .max(self.bytes / HASH_FRACTION);
         match growth {
             Growth::Create => highest - room,
             Growth::Overwrite => highest - room / 3 * 2,

@@ -34,6 +34,7 @@ fn the_thresholds_are_those_of_the_manual() {
         (512, [412, 433, 444, 476]),
         (2_048, [1_772, 1_836, 1_868, 1_964]),
         (8_192, [7_852, 7_916, 7_948, 8_044]),
+        (24_576, [23_916, 24_086, 24_172, 24_428]),
     ] {
         let max = |growth| limit(mib, true).bytes_max(growth) / MIB;
         assert_eq!([Create, Overwrite, Import, Cleanup].map(max), expected);

@@ -12,6 +12,8 @@ const LEASE_BYTES: u64 = 84;
 const WRITE_BYTES_MAX: u64 = 256;
 /// The least that the index takes for a write.
 const WRITE_BYTES_MIN: u64 = 48;
+/// A transaction keeps about this for each deleted key until it can no longer fail.
+const ROLLBACK_BYTES: u64 = 7;
 /// kube-apiserver compacts only after it has written this key.
 const KUBERNETES_COMPACTION_KEY: &[u8] = b"compact_rev_key";
 
@@ -110,7 +112,10 @@ impl MemoryNeed {
                 keys += store.live_keys_in(range);
             }
         });
-        let range_bytes = store.memory_for_deleting(keys);
+        let mut range_bytes = store.memory_for_deleting(keys);
+        if matches!(op, WriteOp::Txn(_)) {
+            range_bytes += keys.min(store.live_keys()) * ROLLBACK_BYTES;
+        }
         Self {
             growth,
             bytes: single_key_bytes(op).0 + range_bytes,

@@ -47,6 +47,7 @@ impl<F: Fs> Store<F> {
             return Ok(Self::compact(store, at, *revision));
         }
         let mut write = RunningWrite::new(&mut store, answering);
+        write.may_fail_after_delete = !matches!(op, WriteOp::DeleteRange(_));
         let result = match op {
             WriteOp::Put(op) => write.put(op).map(WriteResult::Put),
             WriteOp::DeleteRange(op) => write.delete_range(op).map(WriteResult::DeleteRange),

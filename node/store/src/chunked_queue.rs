@@ -50,6 +50,10 @@ impl<T> ChunkedQueue<T> {
         self.chunks.back()?.back()
     }
 
+    pub(crate) fn back_mut(&mut self) -> Option<&mut T> {
+        self.chunks.back_mut()?.back_mut()
+    }
+
     pub(crate) fn push_back(&mut self, element: T) {
         match self.chunks.back_mut() {
             Some(last) if last.len() < CHUNK_LEN => last.push_back(element),

@@ -21,6 +21,7 @@ use crate::manifest::SealedSegment;
 use crate::outline::Outline;
 use crate::packing::unpack;
 use crate::record::{Namespace, Put, Record, Revision};
+use crate::revision_set::{RevisionCursor, RevisionSet};
 use crate::segment::{DATA_START, Segment};
 use crate::store::Store;
 
@@ -32,8 +33,8 @@ pub(crate) struct ChosenWrites {
     pub(crate) revision: i64,
     /// The number of these writes.
     pub(crate) recent: usize,
-    /// The chosen writes up to the compact revision, in any order.
-    pub(crate) compacted: Vec<Revision>,
+    /// The chosen writes up to the compact revision.
+    pub(crate) compacted: RevisionSet,
 }
 
 /// Reads writes without the store. It keeps the files open, so later writes, rewrites and deletions don't
@@ -60,8 +61,8 @@ struct ReadPosition {
     part: usize,
     /// `None` at the start of the part.
     cursor: Option<FrameCursor>,
-    /// How many of the chosen writes were read.
-    compacted: usize,
+    compacted: RevisionCursor,
+    /// How many of the recent writes were read.
     recent: usize,
 }
 
@@ -118,11 +119,7 @@ impl<F: Fs> EtcdWrites<F> {
         needs_values: bool,
         mut each: impl FnMut(&[u8], &[u8]),
     ) -> Result<bool, StoreIoError> {
-        let at = self.at.get_or_insert_with(|| {
-            // This takes too long to be done while the store is locked.
-            self.chosen.compacted.sort_unstable();
-            ReadPosition::default()
-        });
+        let at = self.at.get_or_insert_default();
         let Some(LogPart {
             segment,
             end,
@@ -196,7 +193,7 @@ impl<F: Fs> EtcdWrites<F> {
         }
         at.part += 1;
         let is_missing =
-            at.recent < self.chosen.recent || at.compacted < self.chosen.compacted.len();
+            at.recent < self.chosen.recent || at.compacted.peek(&self.chosen.compacted).is_some();
         if at.part == self.parts.len() && is_missing {
             return Err(damaged("the log lacks a write that the index refers to"));
         }
@@ -215,9 +212,7 @@ impl ReadPosition {
             self.recent += 1;
             return true;
         }
-        let is_next = chosen.compacted.get(self.compacted) == Some(&revision);
-        self.compacted += usize::from(is_next);
-        is_next
+        self.compacted.take(&chosen.compacted, revision)
     }
 }
 

@@ -5,6 +5,7 @@ use raftery_fs::Fs;
 use crate::etcd_writes::{ChosenWrites, EtcdWrites};
 use crate::index::KEYS_PER_VISIT_MAX;
 use crate::key::Key;
+use crate::revision_set::RevisionSet;
 use crate::store::Store;
 
 /// A visit of the index that finds the writes that were readable when it began.
@@ -37,8 +38,7 @@ impl<F: Fs> Store<F> {
                 compact_revision: self.compact_revision(),
                 revision: self.revision(),
                 recent: 0,
-                // Each key has at most one such write. A list that doubles would need more memory.
-                compacted: Vec::with_capacity(self.index.key_count()),
+                compacted: RevisionSet::default(),
             },
         }
     }
@@ -56,9 +56,9 @@ impl<F: Fs> Store<F> {
             let up_to = |main| readable.partition_point(|write| write.revision().main <= main);
             let compacted = &readable[..up_to(chosen.compact_revision)];
             chosen.recent += up_to(chosen.revision) - compacted.len();
-            chosen
-                .compacted
-                .extend(compacted.iter().map(|write| write.revision()));
+            for write in compacted {
+                chosen.compacted.insert(write.revision());
+            }
             if count == KEYS_PER_VISIT_MAX {
                 scope.after = Some(key.clone());
                 return ExportVisit::More(scope);

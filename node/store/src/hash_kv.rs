@@ -20,7 +20,7 @@ use crate::etcd_writes::{ChosenWrites, EtcdWrites};
 use crate::history::RecordRef;
 use crate::index::KEYS_PER_VISIT_MAX;
 use crate::key::Key;
-use crate::record::Revision;
+use crate::revision_set::RevisionSet;
 use crate::store::Store;
 
 /// How often the visit of the index may start again because of a compaction or a snapshot.
@@ -51,11 +51,11 @@ pub struct KvHashScope {
     /// The last visited key.
     after: Option<Key>,
     /// Writes up to the compact revision that are visible at the hash's revision.
-    visible: Vec<Revision>,
+    visible: RevisionSet,
     /// Writes that are visible at the compact revision, but not at the hash's revision. They are
     /// needed only if no key is visible at the hash's revision, and are discarded once one is
     /// found.
-    visible_when_compacted: Vec<Revision>,
+    visible_when_compacted: RevisionSet,
     has_visible_key: bool,
     /// Number of covered writes after the compact revision.
     recent: usize,
@@ -113,8 +113,8 @@ impl<F: Fs> Store<F> {
                 current_revision,
             },
             after: None,
-            visible: Vec::new(),
-            visible_when_compacted: Vec::new(),
+            visible: RevisionSet::default(),
+            visible_when_compacted: RevisionSet::default(),
             has_visible_key: false,
             recent: 0,
         })
@@ -191,13 +191,13 @@ impl KvHashScope {
         self.recent += all - compacted;
         if newest(all).is_some() && !self.has_visible_key {
             self.has_visible_key = true;
-            self.visible_when_compacted = Vec::new();
+            self.visible_when_compacted = RevisionSet::default();
         }
         if let Some(write) = newest(compacted) {
             if all == compacted {
-                self.visible.push(write);
+                self.visible.insert(write);
             } else if !self.has_visible_key {
-                self.visible_when_compacted.push(write);
+                self.visible_when_compacted.insert(write);
             }
         }
     }
@@ -222,7 +222,7 @@ mod tests {
 
     use super::*;
     use crate::etcd_writes::encode_etcd_write;
-    use crate::record::{Namespace, Put, Record};
+    use crate::record::{Namespace, Put, Record, Revision};
     use crate::testing::TestStore;
     use crate::{DeleteRangeOp, KeyRange, PutOp, TxnOp, TxnRequestOp, WriteOp};
 

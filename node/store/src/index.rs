@@ -2,6 +2,7 @@
 
 mod memory;
 
+use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Mutex;
 
@@ -14,6 +15,7 @@ use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
 use crate::recent_counts::RecentCounts;
 use crate::record::{Record, Revision};
+use crate::tombstone_groups::TombstoneGroups;
 use crate::write_window::SharedWalks;
 
 /// The revision of an empty store. The first write gets the next one.
@@ -49,12 +51,16 @@ pub(crate) struct Index {
     /// All writes since the last compaction, for watchers. They also tell the next compaction what
     /// it frees.
     changed: ChunkedQueue<Change>,
+    /// The further tombstones that the entries of `changed` stand for.
+    groups: TombstoneGroups,
     /// From this revision on, the history is complete. That is the compact revision, or the one
     /// before it until [`Index::sweep`] begins to free what the compaction made unreadable.
     complete_from: i64,
     /// The number of changes at the start of `changed` that were swept but remain: those at
     /// `compact_revision`.
     swept: usize,
+    /// The number of further tombstones in their groups.
+    swept_in_groups: usize,
     /// The results of range walks, which lagging watchers share.
     pub(crate) walks: Mutex<SharedWalks>,
     pub(crate) logical_bytes: u64,
@@ -88,7 +94,7 @@ impl HeapBytes {
 }
 
 /// A write in the order of revisions. Each [`RecordRef`] since the last compaction has one, so it is
-/// packed into 24 bytes.
+/// packed into 24 bytes. A [group of tombstones](TombstoneGroups) has only one, with the sum of the freed bytes.
 #[derive(Debug)]
 struct Change {
     main: i64,
@@ -153,8 +159,10 @@ impl Index {
             revision,
             compact_revision,
             changed: ChunkedQueue::new(),
+            groups: TombstoneGroups::default(),
             complete_from: compact_revision,
             swept: 0,
+            swept_in_groups: 0,
             walks: Mutex::default(),
             logical_bytes: 0,
             live_bytes: 0,
@@ -207,13 +215,37 @@ impl Index {
     /// [`Index::complete_from`].
     pub(crate) fn changes_from(&self, first: Revision) -> impl Iterator<Item = (Revision, &Key)> {
         let from = self.changed.partition_point(|change| change.at() < first);
-        let changes = self.changed.range(from..self.changed.len());
-        changes.map(|change| (change.at(), &change.key))
+        // The group of the previous change may reach up to `first`.
+        let changes = self
+            .changed
+            .range(from.saturating_sub(1)..self.changed.len());
+        changes.flat_map(move |change| {
+            let skipped = match change.main.cmp(&first.main) {
+                Ordering::Less => usize::MAX,
+                Ordering::Equal => first.sub.saturating_sub(change.sub) as usize,
+                Ordering::Greater => 0,
+            };
+            self.writes_of(change, skipped)
+        })
+    }
+
+    /// Returns the writes that a change stands for, except for the first `skipped`.
+    fn writes_of<'a>(
+        &'a self,
+        change: &'a Change,
+        skipped: usize,
+    ) -> impl DoubleEndedIterator<Item = (Revision, &'a Key)> {
+        let further = self.groups.after(change.at());
+        (skipped..=further.len()).map(move |place| {
+            let (main, sub) = (change.main, change.sub + place as u32);
+            let key = place.checked_sub(1).map_or(&change.key, |at| &further[at]);
+            (Revision { main, sub }, key)
+        })
     }
 
     /// Returns the position of the last write that [`Index::changes_from`] returns.
     pub(crate) fn newest_change(&self) -> Option<Revision> {
-        self.changed.back().map(Change::at)
+        Some(self.writes_of(self.changed.back()?, 0).next_back()?.0)
     }
 
     /// Returns the history of a key, including what can't be read any more.
@@ -327,8 +359,32 @@ impl Index {
         };
         self.live_bytes = self.live_bytes + live_bytes(&key, Some(&write)) - superseded;
         let change = Change::new(key.clone(), &write, superseded + own);
-        self.changed.push_back(change);
+        self.push_change(change);
         Some(IndexedWrite { key, before })
+    }
+
+    fn push_change(&mut self, change: Change) {
+        if change.is_tombstone()
+            && let Some(last) = self.changed.back_mut().filter(|it| it.is_tombstone())
+            && let Some(sum) = last.packed.checked_add(change.packed & !1)
+            && self.groups.try_push(last.at(), change.at(), &change.key)
+        {
+            last.packed = sum;
+        } else {
+            self.changed.push_back(change);
+        }
+    }
+
+    /// Removes the last write from `changed`. If it is in a group, it has added `frees` to the sum.
+    fn pop_change(&mut self, frees: u64) {
+        if let Some(last) = self.changed.back_mut()
+            && let Some(rest) = self.groups.after(last.at()).len().checked_sub(1)
+        {
+            self.groups.truncate(last.at(), rest);
+            last.packed -= (frees << 1) as u32;
+        } else {
+            self.changed.pop_back();
+        }
     }
 
     /// Removes the write that was appended last.
@@ -356,7 +412,7 @@ impl Index {
         let restored = live_bytes(key, restored);
         self.live_keys = self.live_keys + u64::from(exists) - u64::from(!popped.is_tombstone());
         self.live_bytes = self.live_bytes + restored - live_bytes(key, Some(&popped));
-        self.changed.pop_back();
+        self.pop_change(restored + tombstone_bytes(key));
         Some(popped)
     }
 
@@ -374,8 +430,8 @@ impl Index {
     /// tombstones of that revision. Returns the newest revision if none frees so much.
     pub(crate) fn revision_that_frees(&self, bytes: u64) -> i64 {
         let before = self.compact_revision;
-        let kept = self.changes_at(before).filter(|kept| kept.is_tombstone());
-        let mut freed: u64 = kept.map(|kept| tombstone_bytes(&kept.key)).sum();
+        let kept = self.tombstones_at(before);
+        let mut freed: u64 = kept.map(|(_, key)| tombstone_bytes(key)).sum();
         let from = self.changed.partition_point(|change| change.main <= before);
         for change in self.changed.range(from..self.changed.len()) {
             freed += change.bytes_freed_by_compaction();
@@ -391,12 +447,20 @@ impl Index {
     pub(crate) fn compact(&mut self, revision: i64, freed: u64) {
         self.logical_bytes -= freed;
         self.compact_revision = revision;
-        self.swept = 0;
+        (self.swept, self.swept_in_groups) = (0, 0);
     }
 
     /// Returns true if more than `max` changes have this revision.
     pub(crate) fn has_more_changes_than(&self, max: usize, revision: i64) -> bool {
-        self.changes_at(revision).nth(max).is_some()
+        let mut writes = self
+            .changes_at(revision)
+            .flat_map(|it| self.writes_of(it, 0));
+        writes.nth(max).is_some()
+    }
+
+    fn tombstones_at(&self, revision: i64) -> impl Iterator<Item = (Revision, &Key)> {
+        let changes = self.changes_at(revision).filter(|it| it.is_tombstone());
+        changes.flat_map(|change| self.writes_of(change, 0))
     }
 
     /// Returns the changes of this revision.
@@ -411,19 +475,20 @@ impl Index {
     /// Returns the size of the tombstones at `revision` that are their key's newest write there. A
     /// compaction at exactly this revision keeps them once.
     fn kept_tombstone_bytes(&self, revision: i64) -> u64 {
-        let seen = |change: &&Change| {
-            let history = self.history(&change.key);
-            let newest = history.and_then(|history| history.newest_write_at(revision));
-            change.is_tombstone() && newest.is_some_and(|write| write.revision() == change.at())
+        let seen = |(at, key): &(Revision, &Key)| {
+            let newest = self
+                .history(key)
+                .and_then(|history| history.newest_write_at(revision));
+            newest.is_some_and(|write| write.revision() == *at)
         };
-        self.changes_at(revision)
+        self.tombstones_at(revision)
             .filter(seen)
-            .map(|change| tombstone_bytes(&change.key))
+            .map(|(_, key)| tombstone_bytes(key))
             .sum()
     }
 
     /// Removes unreadable writes from the histories of some keys. Stops after visiting `max`
-    /// changes and writes, but always completes a key. Calls `released` for every removed write,
+    /// changes and writes, but always completes a change. Calls `released` for every removed write,
     /// with the key's next write. Returns true if there is more to do.
     pub(crate) fn sweep(
         &mut self,
@@ -438,18 +503,24 @@ impl Index {
                 break;
             };
             let is_at_compaction = change.main == self.compact_revision;
+            let (first, further) = (change.at(), self.groups.after(change.at()).to_vec());
+            visited += further.len();
             if change.lets_compaction_free() {
                 let key = change.key.clone();
-                self.sweep_key(&key, &mut |key, write, next| {
-                    visited += 1;
-                    released(key, write, next);
-                });
+                for key in std::iter::once(&key).chain(&further) {
+                    self.sweep_key(key, &mut |key, write, next| {
+                        visited += 1;
+                        released(key, write, next);
+                    });
+                }
             }
             if is_at_compaction {
                 // Watches may begin at the compact revision. A tombstone there is kept once, so the
                 // next compaction must visit it again.
                 self.swept += 1;
+                self.swept_in_groups += further.len();
             } else {
+                self.groups.truncate(first, 0);
                 self.changed.pop_front();
             }
         }
@@ -482,10 +553,12 @@ impl Index {
         while let Some(change) = self.changed.back()
             && change.main < self.compact_revision
         {
+            self.groups.truncate(change.at(), 0);
             self.changed.pop_back();
         }
         // The remaining changes are at the compact revision. They count as swept.
         self.swept = self.changed.len();
+        self.swept_in_groups = self.groups.key_count;
     }
 
     fn sweep_key(
@@ -582,6 +655,10 @@ impl Index {
             self.changes_from(first).count(),
             readable,
             "`changed` lists writes that don't exist"
+        );
+        assert!(
+            self.is_sweep_pending() || self.uncompacted_writes() == readable as u64,
+            "the number of uncompacted writes is wrong"
         );
         assert!(
             self.changed

@@ -3,12 +3,15 @@
 
 use raftery_fs::Fs;
 
-use crate::answer::{AnswerOptions, LONG_VISITS};
+use crate::answer::AnswerOptions;
 use crate::applied::AppliedId;
 use crate::error::StoreIoError;
 use crate::store::Store;
 use crate::write::{KeysToDelete, RunningWrite};
 use crate::write_lock::WriteLock;
+
+/// The keys of a lease are deleted in parts of this size. Each part frees the memory that the next one needs.
+const KEYS_PER_PART: usize = if cfg!(test) { 5 } else { 4_000 };
 
 impl<F: Fs> Store<F> {
     /// Sets which leases exist. Call this after the store was opened or replaced: its files contain the
@@ -55,14 +58,15 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), StoreIoError> {
         store.log.begin_frame()?;
         let mut write = RunningWrite::new(&mut store, AnswerOptions::UNLIMITED);
+        write.may_fail_after_delete = false;
         for lease in leases {
-            let is_large = |store: &Self| store.lease_key_count(*lease) > LONG_VISITS;
-            write.store.share_if(is_large);
-            let mut keys = KeysToDelete::default();
-            for key in write.store.index.leases.keys(*lease) {
-                keys.push(key);
+            for _ in 0..write.store.lease_key_count(*lease).div_ceil(KEYS_PER_PART) {
+                let mut keys = KeysToDelete::default();
+                for key in write.store.index.leases.keys(*lease).take(KEYS_PER_PART) {
+                    keys.push(key);
+                }
+                write.delete(keys);
             }
-            write.delete(keys);
             write.end_revision();
             write.store.index.leases.remove(*lease);
         }

@@ -73,6 +73,8 @@ pub(crate) struct RunningWrite<'a, L> {
     /// The number of changes in the revision that is being written.
     changes: u32,
     undo: Vec<Undo>,
+    /// Whether the write may still fail after it has deleted keys. If not, large deletes keep nothing in `undo`.
+    pub(crate) may_fail_after_delete: bool,
     deleted: DeletedRanges,
     deleted_bytes: u64,
     kept_bytes: u64,
@@ -90,6 +92,7 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             store,
             changes: 0,
             undo: Vec::new(),
+            may_fail_after_delete: true,
             deleted: DeletedRanges::default(),
             deleted_bytes: 0,
             kept_bytes: 0,
@@ -227,8 +230,10 @@ impl<'a, F: Fs, L: WriteLock<Target = Store<F>>> RunningWrite<'a, L> {
             let next = location.offset() + record.encoded_bytes() as u64;
             location = Location::new(location.slot, next);
         }
-        self.undo
-            .push(Undo::Deletes(keys, DeltaList::new(&attributes)));
+        if self.may_fail_after_delete {
+            self.undo
+                .push(Undo::Deletes(keys, DeltaList::new(&attributes)));
+        }
     }
 
     fn push(&mut self, key: &[u8], put: Option<Put<'_>>) {

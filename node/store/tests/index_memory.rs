@@ -138,6 +138,9 @@ fn the_account_matches_the_allocator() {
         .with_puts(20, 700)
         .compare("many revisions");
     Fixture::new(16).with_tombstones().compare("tombstones");
+    let mut emptied = Fixture::new(16).with_puts(KEYS, 1);
+    emptied.delete(KeyRange::From(Bytes::from_static(&[0])));
+    emptied.compare("groups of tombstones");
     Fixture::new(16).with_leases(KEYS).compare("many leases");
     Fixture::new(16).with_leases(3).compare("large leases");
 }
@@ -172,10 +175,12 @@ fn a_delete_is_freed_by_compacting_a_later_revision() {
     let mut fixture = Fixture::new(16).with_puts(KEYS, 1);
     let full = fixture.store.index_memory().bytes;
     fixture.delete(KeyRange::From(Bytes::from_static(&[0])));
-    assert!(fixture.store.index_memory().bytes <= full + 25 * u64::from(KEYS));
+    assert!(fixture.store.index_memory().bytes <= full + 12 * u64::from(KEYS));
     fixture.compact(fixture.store.revision());
     let kept = fixture.store.index_memory();
-    assert!(kept.bytes >= full && kept.live_bytes == 0, "{kept:?}");
+    // A grouped tombstone takes 16 bytes less than the change of the put that was compacted.
+    let least = full - 16 * u64::from(KEYS);
+    assert!(kept.bytes >= least && kept.live_bytes == 0, "{kept:?}");
     fixture.put(0, 0);
     fixture.compact(fixture.store.revision_that_frees_memory(1));
     assert!(fixture.store.index_memory().bytes < full / 10);

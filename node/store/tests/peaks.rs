@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use raftery_fs::RealFs;
 use raftery_store::{
-    AppliedId, DeleteRangeOp, KeyRange, PutOp, RewriteNeeds, Store, StoreOptions, WriteOp,
+    AppliedId, DeleteRangeOp, ExportVisit, KeyRange, PutOp, RewriteNeeds, Store, StoreOptions,
+    WriteOp,
 };
 use tempfile::TempDir;
 
@@ -26,6 +27,12 @@ fn bounded<T>(what: &str, work: impl FnOnce() -> T) -> T {
     println!("{what}: keeps {kept} bytes, and needs {transient} more at its peak");
     assert!(transient <= TRANSIENT_BYTES_MAX, "{what}");
     result.unwrap()
+}
+
+fn check_peak(what: &str, bytes_max: u64, work: impl FnOnce()) {
+    let peak = allocation_counter::measure(work).bytes_max;
+    println!("{what}: needs {peak} bytes in total");
+    assert!(peak <= bytes_max, "{what}");
 }
 
 fn next(store: &Store<RealFs>) -> AppliedId {
@@ -73,8 +80,10 @@ fn a_large_delete_and_its_aftermath_need_little_memory() {
         range: KeyRange::From("/".into()),
         prev_kv: false,
     });
-    let unflushed = bounded("delete", || {
-        apply(&mut store, &delete);
+    // One batch of tombstones is encoded at a time.
+    let estimate = store.memory_for_deleting(KEYS) + (1 << 20);
+    check_peak("delete", estimate, || apply(&mut store, &delete));
+    let unflushed = bounded("flush", || {
         let unflushed = hash(&store);
         store.flush().unwrap();
         unflushed
@@ -112,11 +121,13 @@ fn a_large_delete_and_its_aftermath_need_little_memory() {
 #[test]
 fn a_large_expiry_and_its_snapshot_need_little_memory() {
     let (_dir, mut store) = filled(KEYS, LEASE);
-    bounded("expiry", || {
+    let before = store.index_memory().bytes;
+    check_peak("expiry", 1 << 20, || {
         let at = next(&store);
         Store::revoke_leases(&mut store, at, &[LEASE], Some(b"meta")).unwrap();
         store.flush().unwrap();
     });
+    assert!(store.index_memory().bytes < before);
     let expected = store.hash().unwrap();
     bounded("snapshot", || {
         let snapshot = store.snapshot(Bytes::new()).unwrap();
@@ -130,6 +141,23 @@ fn a_large_expiry_and_its_snapshot_need_little_memory() {
         store.install(received).unwrap().1.remove().unwrap();
     });
     assert_eq!((store.live_keys(), store.hash().unwrap()), (0, expected));
+}
+
+#[test]
+fn a_hash_and_an_export_need_three_bytes_per_key() {
+    let (_dir, mut store) = filled(KEYS, 0);
+    let revision = store.revision();
+    apply(&mut store, &WriteOp::Compact { revision });
+    check_peak("hash", 3 * KEYS, || {
+        let mut scope = store.hash_kv(0).unwrap();
+        while store.visit_keys(&mut scope).unwrap().is_none() {}
+    });
+    check_peak("export", 3 * KEYS, || {
+        let mut scope = store.export();
+        while let ExportVisit::More(rest) = store.visit_for_export(scope) {
+            scope = rest;
+        }
+    });
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! The memory of the index, and how much of it a compaction frees.
 
 use super::{Change, Index};
+use crate::key::Key;
 
-/// The change that a tombstone adds, and what its write holds until it is finished.
-const DELETE_BYTES: u64 = 36;
+/// A tombstone in its group, and in the log's buffer until it is written.
+const DELETE_BYTES: u64 = 17;
 /// A history that is allocated separately grows by about this, and by at most two thirds.
 const HISTORY_GROWTH_BYTES: u64 = 32;
 
@@ -24,7 +25,10 @@ pub struct IndexMemory {
 impl Index {
     pub(crate) fn memory(&self) -> IndexMemory {
         let live_bytes = self.live_key_memory() + self.leases.memory_bytes();
-        let history = self.deleted_key_memory() + self.heap.histories + self.changed.memory_bytes();
+        let history = self.deleted_key_memory()
+            + self.heap.histories
+            + self.changed.memory_bytes()
+            + self.groups.memory_bytes;
         IndexMemory {
             bytes: live_bytes + history,
             live_bytes,
@@ -37,16 +41,21 @@ impl Index {
     /// memory of deleted keys, and all overwrites equal shares of the memory of histories.
     pub(crate) fn revision_that_frees_memory(&self, bytes: u64) -> i64 {
         let changes = || self.changed.range(0..self.changed.len());
-        let tombstones = changes().filter(|change| change.is_tombstone()).count();
+        let tombstones =
+            changes().filter(|change| change.is_tombstone()).count() + self.groups.key_count;
         let unswept = changes().skip(self.swept);
-        let overwrites = unswept.filter(|it| it.lets_compaction_free()).count();
+        let overwrites = unswept.filter(|it| it.lets_compaction_free()).count()
+            + self.groups.key_count
+            - self.swept_in_groups;
         let per_tombstone = self.deleted_key_memory() / tombstones.max(1) as u64;
         let per_overwrite = self.heap.histories / overwrites.max(1) as u64;
         let mut freed = 0;
         for (at, change) in changes().enumerate() {
-            freed += size_of::<Change>() as u64
-                + per_tombstone * u64::from(change.is_tombstone())
+            let share = per_tombstone * u64::from(change.is_tombstone())
                 + per_overwrite * u64::from(at >= self.swept && change.lets_compaction_free());
+            let further = self.groups.after(change.at()).len() as u64;
+            freed +=
+                size_of::<Change>() as u64 + share + further * (size_of::<Key>() as u64 + share);
             if freed >= bytes {
                 // A compaction keeps the changes of its own revision.
                 return (change.main.max(self.compact_revision) + 1).min(self.revision);
@@ -60,7 +69,7 @@ impl Index {
     }
 
     pub(crate) fn uncompacted_writes(&self) -> u64 {
-        (self.changed.len() - self.swept) as u64
+        (self.changed.len() - self.swept + self.groups.key_count - self.swept_in_groups) as u64
     }
 
     fn live_key_memory(&self) -> u64 {
