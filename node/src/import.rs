@@ -15,9 +15,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_import::{Prepared, SendError, send};
+use raftery_import::{Prepared, SendError, send_within};
 use raftery_proto::imports::Progress;
 use raftery_replica::handle::Handle;
+use raftery_replica::memory::container_limit_bytes;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -98,7 +99,8 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
         .await
         .filter(|now| !now.is_finished)
     {
-        if std::mem::replace(&mut done_bytes, now.done_bytes) != now.done_bytes {
+        let has_progressed = std::mem::replace(&mut done_bytes, now.done_bytes) != now.done_bytes;
+        if has_progressed {
             progressed_at = Instant::now();
         }
         let is_own_turn = handle.is_running_leader() || progressed_at.elapsed() > LEADER_PATIENCE;
@@ -117,7 +119,8 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
             Some(own) if is_own_turn => {
                 let call = |request| import_step(handle.clone(), request);
                 let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
-                match send(own, call, on_progress).await {
+                let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
+                match send_within(own, limit_bytes, call, on_progress).await {
                     Ok(end) => info!(revision = end.revision, "the import is finished"),
                     Err(SendError::Stalled(status)) => {
                         warn!(
@@ -128,10 +131,13 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                     Err(error) => {
                         error!("the import has failed: {:#}", anyhow::Error::from(error));
                         prepared = None;
+                        // The steps that were just sent are no news.
+                        done_bytes = handle.import_progress().await.unwrap_or(now).done_bytes;
                     }
                 }
             }
-            Some(_) | None => report(now.done_bytes, now.total_bytes),
+            Some(_) | None if has_progressed => report(now.done_bytes, now.total_bytes),
+            Some(_) | None => {}
         }
         sleep(CHECK_PERIOD).await;
     }

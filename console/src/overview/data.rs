@@ -71,6 +71,15 @@ impl Sightings {
                 "RafteryMemoryNearlyFull",
             ),
         };
+        if !view.is_open {
+            let text = format!(
+                "They take {} of {}. Raise the memory limit. If the import, restore or migration has failed, run it \
+                 again afterwards. A member with --import-file continues when it restarts.",
+                size(memory.bytes),
+                size(memory.limit_bytes),
+            );
+            return Some(Finding::new(level, title, text).with_runbook(runbook));
+        }
         let compact = match view.compact_revision < view.revision {
             true => format!("run {}", self.command(Step::Compact(view.revision))),
             false => "write any key and compact again".to_owned(),

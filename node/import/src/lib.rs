@@ -16,5 +16,7 @@ mod users;
 pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
-pub use self::send::{LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, SendError, encode, send};
+pub use self::send::{
+    LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, SendError, encode, send, send_within,
+};
 pub use self::step_size::{STEP_BYTES, StepSize};

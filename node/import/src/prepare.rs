@@ -15,6 +15,10 @@ use crate::users;
 
 /// Progress is reported after so many records.
 const RECORDS_PER_REPORT: u64 = 1_024;
+/// The search for history holds one key for so many bytes of a memory limit, and so takes at most an eighth of it.
+const LIMIT_BYTES_PER_KEY: u64 = 700;
+/// The search divides the keys into so many parts, until a part fits. With more keys, their index would not fit either.
+const KEY_PARTS: [u64; 3] = [1, 4, 16];
 
 /// What the user has chosen.
 #[derive(Clone, Copy, Debug, Default)]
@@ -162,12 +166,25 @@ impl Prepared {
     /// # Errors
     /// If the file has become unreadable.
     pub fn without_history(&self) -> Result<Option<Self>, FileError> {
+        self.without_history_within(u64::MAX)
+    }
+
+    /// Like [`Prepared::without_history`], but also returns `None` if the keys are far too many for this memory limit.
+    ///
+    /// # Errors
+    /// If the file has become unreadable.
+    pub fn without_history_within(&self, limit_bytes: u64) -> Result<Option<Self>, FileError> {
         if self.source.bump == 0 || self.source.compact_revision == self.source.revision {
             return Ok(None);
         }
+        let search =
+            |parts| find_history(&self.file, parts, limit_bytes / LIMIT_BYTES_PER_KEY).transpose();
+        let Some(dropped) = KEY_PARTS.into_iter().find_map(search).transpose()? else {
+            return Ok(None);
+        };
         let mut live = Self {
             file: Arc::clone(&self.file),
-            dropped: find_history(&self.file)?,
+            dropped,
             leases: self.leases.clone(),
             users: self.users.clone(),
             source: self.source,
@@ -269,23 +286,37 @@ fn count(source: &mut pb::Source, record: &Record) {
 }
 
 /// Says for each write whether it is a delete, or followed by another write of its key.
-fn find_history(file: &EtcdFile) -> Result<Vec<bool>, FileError> {
+/// Reads the file once for each part of the keys. Returns `None` if a part has more than `keys_max`.
+fn find_history(
+    file: &EtcdFile,
+    parts: u64,
+    keys_max: u64,
+) -> Result<Option<Vec<bool>>, FileError> {
     // A hash of 128 bits stands for a key, which may be long.
     let hashers = [RandomState::new(), RandomState::new()];
-    let (mut newest, mut history) = (HashMap::new(), Vec::new());
-    for record in file.records() {
-        let record = record?;
-        let key = hashers.each_ref().map(|it| it.hash_one(&record.key));
-        let replaced = match record.put {
-            Some(_) => newest.insert(key, history.len()),
-            None => newest.remove(&key),
-        };
-        history.push(record.put.is_none());
-        if let Some(at) = replaced {
-            history[at] = true;
+    let mut history = Vec::new();
+    for part in 0..parts {
+        let mut newest = HashMap::new();
+        for (at, record) in file.records().enumerate() {
+            let record = record?;
+            if at == history.len() {
+                history.push(record.put.is_none());
+            }
+            let key = hashers.each_ref().map(|it| it.hash_one(&record.key));
+            let replaced = match record.put {
+                _ if key[0] % parts != part => None,
+                Some(_) => newest.insert(key, at),
+                None => newest.remove(&key),
+            };
+            if let Some(at) = replaced {
+                history[at] = true;
+            }
+            if newest.len() as u64 > keys_max {
+                return Ok(None);
+            }
         }
     }
-    Ok(history)
+    Ok(Some(history))
 }
 
 fn read_leases(file: &EtcdFile) -> Result<Vec<pb::Lease>, PrepareError> {

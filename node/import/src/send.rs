@@ -23,6 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A connection can break without notice. The last step reads all data, so it gets more time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
+/// Several steps are in memory at once, each at a multiple of its size. So a step takes at most 1/256 of a memory limit.
+const STEP_MEMORY_FRACTION: u64 = 256;
 /// The answer of version 0.5.0 to a step with users.
 const UNKNOWN_STEP: &str = "the source or the step is missing";
 const TOO_OLD_FOR_USERS: &str = "the data has users or roles, but this member is older than Raftery 0.6.0. \
@@ -60,30 +62,44 @@ fn remedy(status: &Status) -> &'static str {
 /// See [`SendError`].
 pub async fn send<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
+    call: impl FnMut(StepRequest) -> F,
+    on_progress: impl FnMut(&Progress),
+) -> Result<Progress, SendError> {
+    send_within(prepared, u64::MAX, call, on_progress).await
+}
+
+/// Like [`send`], for a sender that shares a memory limit of `limit_bytes` with the imported keys.
+///
+/// # Errors
+/// See [`SendError`].
+pub async fn send_within<F: Future<Output = Result<Progress, Status>>>(
+    prepared: &Arc<Prepared>,
+    limit_bytes: u64,
     mut call: impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
-    let refusal = match send_patiently(prepared, &mut call, &mut on_progress).await {
+    let step_bytes_max = (limit_bytes / STEP_MEMORY_FRACTION) as usize;
+    // A cluster that has begun with the whole file takes no other source.
+    let mut has_begun = false;
+    let on_answer = |progress: &Progress| {
+        has_begun = true;
+        on_progress(progress);
+    };
+    let refusal = match send_patiently(prepared, step_bytes_max, &mut call, on_answer).await {
         // The quota is too small, or the cluster has begun without the history.
         Err(SendError::Refused(status))
-            if matches!(status.code(), Code::OutOfRange | Code::FailedPrecondition) =>
+            if !has_begun
+                && matches!(status.code(), Code::OutOfRange | Code::FailedPrecondition) =>
         {
             status
         }
         ended => return ended,
     };
     let whole = Arc::clone(prepared);
-    match tokio::task::spawn_blocking(move || whole.without_history()).await {
-        Ok(Ok(Some(live))) => match send_patiently(&Arc::new(live), call, on_progress).await {
-            // The cluster has begun with the whole file, and has then run out of memory.
-            Err(SendError::Refused(other))
-                if (refusal.code(), other.code())
-                    == (Code::OutOfRange, Code::FailedPrecondition) =>
-            {
-                Err(SendError::Refused(refusal))
-            }
-            ended => ended,
-        },
+    match tokio::task::spawn_blocking(move || whole.without_history_within(limit_bytes)).await {
+        Ok(Ok(Some(live))) => {
+            send_patiently(&Arc::new(live), step_bytes_max, call, on_progress).await
+        }
         Ok(Err(error)) => Err(error.into()),
         Ok(Ok(None)) | Err(_) => Err(SendError::Refused(refusal)),
     }
@@ -91,6 +107,7 @@ pub async fn send<F: Future<Output = Result<Progress, Status>>>(
 
 async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
+    step_bytes_max: usize,
     mut call: impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
 ) -> Result<Progress, SendError> {
@@ -102,7 +119,7 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
         let begin = unchecked
             .cloned()
             .map_or(Step::Begin(pb::Begin {}), Step::BeginWithUsers);
-        let attempt = attempt(prepared, begin, &mut call, |progress| {
+        let attempt = attempt(prepared, step_bytes_max, begin, &mut call, |progress| {
             unchecked = None;
             if progress.done_bytes > done_bytes {
                 (done_bytes, give_up_at) = (progress.done_bytes, None);
@@ -122,6 +139,7 @@ async fn send_patiently<F: Future<Output = Result<Progress, Status>>>(
 
 async fn attempt<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
+    step_bytes_max: usize,
     mut step: Step,
     call: &mut impl FnMut(StepRequest) -> F,
     mut on_progress: impl FnMut(&Progress),
@@ -151,7 +169,12 @@ async fn attempt<F: Future<Output = Result<Progress, Status>>>(
             return Ok(progress);
         }
         let steps = steps.get_or_insert_with(|| {
-            read_ahead(Arc::clone(prepared), progress.newest, Arc::clone(&size))
+            read_ahead(
+                Arc::clone(prepared),
+                progress.newest,
+                Arc::clone(&size),
+                step_bytes_max,
+            )
         });
         let unfinished = || SendError::Stalled(Status::unknown("the last step had no effect"));
         step = steps.recv().await.ok_or_else(unfinished)??;
@@ -187,6 +210,7 @@ fn read_ahead(
     prepared: Arc<Prepared>,
     after: Option<Position>,
     size: Arc<StepSize>,
+    step_bytes_max: usize,
 ) -> mpsc::Receiver<Result<Step, FileError>> {
     let (steps, receiver) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
@@ -205,7 +229,7 @@ fn read_ahead(
                 continue;
             }
             let added = record.bytes() + RECORD_OVERHEAD_BYTES;
-            if bytes + added > size.bytes()
+            if bytes + added > size.bytes().min(step_bytes_max)
                 && let Some(&pb::Record { revision, sub, .. }) = batch.records.last()
             {
                 let next = pb::Records {

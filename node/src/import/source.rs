@@ -103,12 +103,13 @@ pub(crate) fn open_source(
         ),
         (None, None) => return Ok(None),
     };
+    let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
     let prepared = prepared.and_then(|whole| {
         let found = import_source(whole.source);
         let fits = check_size(&found, config.quota_backend_bytes).is_ok();
         match begun.map_or(fits, |begun| begun == found) {
             true => Ok(whole),
-            false => Ok(whole.without_history()?.unwrap_or(whole)),
+            false => Ok(whole.without_history_within(limit_bytes)?.unwrap_or(whole)),
         }
     });
     let prepared = match prepared {

@@ -184,6 +184,13 @@ impl ClusterView<'_> {
         };
         let mut pressures = self.voters().filter_map(|voter| of_voter(voter.ordinal));
         let full = pressures.find(|it| it.is_full && self.leader.is_some())?;
+        let next = match self.leader?.identity.open {
+            true => format!(
+                "Or delete keys, and compact to the current revision with {}.",
+                self.etcdctl("compact REVISION")
+            ),
+            false => "If an import has failed, repeat it afterwards.".to_owned(),
+        };
         Some(Refusal {
             obstacle: Obstacle::MemoryFull,
             summary: format!(
@@ -191,10 +198,8 @@ impl ClusterView<'_> {
                 format_bytes(full.limit_bytes)
             ),
             advice: format!(
-                "Raise spec.resources.limits.memory with {}. Or delete keys, and compact to the \
-                 current revision with {}.",
-                self.edit_command(),
-                self.etcdctl("compact REVISION")
+                "Raise spec.resources.limits.memory with {}. {next}",
+                self.edit_command()
             ),
         })
     }

@@ -116,9 +116,12 @@ fn find_nearly_full(inputs: &StatusInputs<'_>) -> Option<Warning> {
 
 fn find_memory_pressure(view: &ClusterView<'_>) -> Option<Warning> {
     let limit = format_bytes(view.leader?.identity.space?.memory_pressure?.limit_bytes);
+    let raise = match view.leader?.identity.open {
+        true => "Delete keys and compact, or raise",
+        false => "Raise",
+    };
     let message = format!(
-        "the keys have nearly reached the memory limit of {limit}. Delete keys and compact, or \
-         raise spec.resources.limits.memory"
+        "the keys have nearly reached the memory limit of {limit}. {raise} spec.resources.limits.memory"
     );
     Some(("MemoryNearlyFull", message))
 }

@@ -25,10 +25,12 @@ pub(crate) async fn follow(running: Arc<RunningMember>) {
             .memory_gate
             .set_limit(lowest.map(|(bytes, _)| bytes));
         let stored = running.shared.memory.get();
-        let is_full = running
-            .memory_gate
-            .limit()
-            .is_some_and(|it| it.is_full(stored));
+        // An import reports its own error, and nobody can delete keys before it has finished.
+        let is_full = !running.shared.is_importing()
+            && running
+                .memory_gate
+                .limit()
+                .is_some_and(|it| it.is_full(stored));
         match lowest {
             _ if is_full == was_full => {}
             Some((limit_bytes, member)) if is_full => warn!(

@@ -6,6 +6,7 @@ mod full_pool;
 mod greed;
 mod limited;
 mod many_clients;
+mod many_imported_keys;
 mod many_keys;
 mod many_users;
 mod memory;

@@ -1,0 +1,97 @@
+//! An import whose keys exceed the memory limit fails with that cause, and continues with a higher limit.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use etcd_client::GetOptions;
+use raftery_e2e::bare::Cluster;
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::wait;
+use raftery_etcd_file::{Contents, Put, Record, SnapshotWriter};
+use raftery_import::{Options, Prepared};
+use raftery_proto::imports::Users;
+
+use super::control_group::ControlGroup;
+
+const KEYS: i64 = 270_000;
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_that_exceeds_the_memory_kills_no_member() -> Outcome {
+    let group = ControlGroup::limited("import", 64 << 20)?;
+    let mut cluster = Cluster::new(1)?;
+    let file = cluster.directory().join("keys.db");
+    std::fs::write(&file, snapshot(KEYS, KEYS))?;
+    cluster.set("import-file", &file.display().to_string());
+    cluster.set("bump-revision", "1000");
+    let node = &mut cluster.nodes[0];
+    node.control_group = Some(group.directory().into());
+    node.start()?;
+    wait::until("the import ends", IMPORT_TIMEOUT, async || {
+        ensure!(group.oom_kills()? > 0 || node.log().contains("the import has failed"));
+        Ok(())
+    })
+    .await?;
+    let log = node.log();
+    assert_eq!(group.oom_kills()?, 0);
+    assert!(log.contains("memory limit of 64 MiB"), "{log}");
+    assert!(!log.contains("Delete keys"), "{log}");
+
+    node.kill()?;
+    node.control_group = None;
+    node.start()?;
+    cluster.wait_until_all_ready(IMPORT_TIMEOUT).await?;
+    let mut client = cluster.nodes[0].client().await?;
+    let count = GetOptions::new().with_prefix().with_count_only();
+    assert_eq!(client.get("/", Some(count)).await?.count(), KEYS);
+    Ok(())
+}
+
+#[test]
+fn a_search_in_parts_finds_the_same_history() -> Outcome {
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, snapshot(2_500, 1_000))?;
+    let options = Options {
+        bump_revision: 1,
+        ..Options::default()
+    };
+    let whole = Prepared::open(file.path(), options, |_, _| {})?;
+    let expected = whole.without_history()?.map(|it| it.source);
+    assert_eq!(expected.map(|it| it.records), Some(1_000));
+    for (limit_bytes, expected) in [(400_000, expected), (120_000, expected), (40_000, None)] {
+        let live = whole.without_history_within(limit_bytes)?;
+        assert_eq!(live.map(|it| it.source), expected);
+    }
+    Ok(())
+}
+
+/// Returns a snapshot with so many puts to so many short keys.
+fn snapshot(puts: i64, keys: i64) -> Vec<u8> {
+    let contents = Contents {
+        compact_revision: -1,
+        index: 1,
+        term: 1,
+        leases: Vec::new(),
+        users: Users::default(),
+    };
+    let write = |mut writer: SnapshotWriter| {
+        for number in 0..puts {
+            let record = Record {
+                revision: number + 2,
+                sub: 0,
+                key: format!("/jobs/{:018}", number % keys).into(),
+                put: Some(Put {
+                    create_revision: number % keys + 2,
+                    version: number / keys + 1,
+                    ..Put::default()
+                }),
+            };
+            let (key, value) = record.encode();
+            writer.push(&key, &value);
+        }
+        writer.finish(&contents)
+    };
+    let (layout, ..) = write(SnapshotWriter::measuring());
+    let (_, pages, checksum) = write(SnapshotWriter::new(layout));
+    [&pages[..], &checksum].concat()
+}
