@@ -23,6 +23,8 @@ const WORKING_BYTES_MAX: u64 = 192 * MIB;
 const DELETE_BYTES_MAX: u64 = 48 * MIB;
 /// A hash or a snapshot of a full store takes about this fraction (1/48) of the limit.
 const HASH_FRACTION: u64 = 48;
+/// The log's buffers stop shrinking below a limit of 128 MiB, and an import fills them.
+const IMPORT_BYTES_MIN: u64 = 12 * MIB;
 /// A compaction must free this fraction (1/20) of the limit: a tenth of the size at which it is due.
 const COMPACTION_FRACTION: u64 = 20;
 /// After a compaction, one write is admitted for so many bytes of the limit.
@@ -67,7 +69,7 @@ impl MemoryLimit {
         match growth {
             Growth::Create => highest - room,
             Growth::Overwrite => highest - room / 3 * 2,
-            Growth::Import => highest - room / 2,
+            Growth::Import => highest - (room / 2).max(IMPORT_BYTES_MIN).min(room),
             Growth::Cleanup => highest,
         }
     }

@@ -30,6 +30,7 @@ fn need(growth: Growth, range_mib: u64) -> MemoryNeed {
 #[test]
 fn the_thresholds_are_those_of_the_manual() {
     for (mib, expected) in [
+        (80, [41, 46, 45, 57]),
         (256, [180, 196, 204, 228]),
         (512, [412, 433, 444, 476]),
         (2_048, [1_772, 1_836, 1_868, 1_964]),

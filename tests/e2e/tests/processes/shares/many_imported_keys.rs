@@ -13,12 +13,12 @@ use raftery_proto::imports::Users;
 
 use super::control_group::ControlGroup;
 
-const KEYS: i64 = 270_000;
+const KEYS: i64 = 380_000;
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_that_exceeds_the_memory_kills_no_member() -> Outcome {
-    let group = ControlGroup::limited("import", 64 << 20)?;
+    let group = ControlGroup::limited("import", 80 << 20)?;
     let mut cluster = Cluster::new(1)?;
     let file = cluster.directory().join("keys.db");
     std::fs::write(&file, snapshot(KEYS, KEYS))?;
@@ -34,7 +34,7 @@ async fn an_import_that_exceeds_the_memory_kills_no_member() -> Outcome {
     .await?;
     let log = node.log();
     assert_eq!(group.oom_kills()?, 0);
-    assert!(log.contains("memory limit of 64 MiB"), "{log}");
+    assert!(log.contains("memory limit of 80 MiB"), "{log}");
     assert!(!log.contains("Delete keys"), "{log}");
 
     node.kill()?;
