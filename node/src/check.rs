@@ -3,9 +3,10 @@
 //! It opens no port and leaves no file behind, so it can run while etcd uses both.
 
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use raftery_api::NodeTls;
 use raftery_config::{CertificateSource, ConfigError, LogOutput, NodeConfig};
 use raftery_etcd_file::EtcdFile;
@@ -63,7 +64,7 @@ fn check(mut config: NodeConfig) -> Result<()> {
         config.harmful_overrides.is_empty(),
         ConfigError::Overrides(config.harmful_overrides)
     );
-    let has_data = config.data_dir.join("member/snap/db").is_file();
+    let has_data = has_etcd_data(&config.data_dir);
     if let Some(dir) = config.wal_dir.as_ref().filter(|_| has_data) {
         ensure!(
             dir.is_dir(),
@@ -73,6 +74,7 @@ fn check(mut config: NodeConfig) -> Result<()> {
     }
     // etcd's data overrules the settings that list the members.
     if !has_data {
+        check_data_dir_is_intended(&config)?;
         print(&format!(
             "Warning: found no data of etcd in {}",
             config.data_dir.display()
@@ -108,6 +110,30 @@ fn check(mut config: NodeConfig) -> Result<()> {
         print("Start the node without --import-file, or it loses the writes after this snapshot.");
     }
     Ok(())
+}
+
+/// With a mistyped `--data-dir`, the node would start without etcd's data. The check of a snapshot alone needs no
+/// directory, so the default one may be missing.
+fn check_data_dir_is_intended(config: &NodeConfig) -> Result<()> {
+    let dir = &config.data_dir;
+    ensure!(
+        dir.is_dir() || dir == Path::new(&format!("{}.etcd", config.name)),
+        "found no directory {}; give --data-dir the value that etcd has, or create the directory for a new member",
+        dir.display()
+    );
+    let children = dir.read_dir().into_iter().flatten().flatten();
+    if let Some(inner) = children.map(|it| it.path()).find(|it| has_etcd_data(it)) {
+        bail!(
+            "etcd's data is in {}, not in {}; give --data-dir the value that etcd has",
+            inner.display(),
+            dir.display()
+        );
+    }
+    Ok(())
+}
+
+fn has_etcd_data(dir: &Path) -> bool {
+    dir.join("member/snap/db").is_file()
 }
 
 /// The reader may close the pipe early. The exit code still has the result.

@@ -1,6 +1,7 @@
 //! The settings of etcd 3.5 pass `raftery-node check` while etcd runs, and then start a node on its data.
 
 use anyhow::Result;
+use etcd_client::MemberAddOptions;
 use raftery_e2e::bare::{LOOPBACK, Node, Program};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::ports::free_port;
@@ -15,6 +16,47 @@ async fn check(node: &Node, flags: &[&str]) -> Result<String> {
     command.args(node.settings.iter().map(|(k, v)| format!("--{k}={v}")));
     command.args(flags);
     run(command).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_directories_and_a_learner_fail_the_check() -> Outcome {
+    let etcd = Etcd::pinned()?;
+    let mut cluster = etcd.cluster(1)?;
+    start(&mut cluster).await?;
+    let (node, dir) = (&cluster.nodes[0], cluster.directory());
+    let (file, typo) = (dir.join("check.db"), dir.join("typo"));
+    let url = format!("http://{LOOPBACK}:{}", free_port());
+    let learner = MemberAddOptions::new().with_is_learner();
+    node.client()
+        .await?
+        .member_add([url], Some(learner))
+        .await?;
+    etcd.save(node, &file).await?;
+
+    let snapshot = format!("--import-file={}", text(&file));
+    let data = format!("--data-dir={}", text(&typo));
+    let log = format!("--log-outputs={}/log", text(&typo));
+    let wal = format!("--wal-dir={}", text(&typo));
+    let parent = format!("--data-dir={}/..", text(&node.data));
+    for (flag, why) in [
+        (&snapshot, "is a learner"),
+        (&data, "give --data-dir"),
+        (&parent, "etcd's data is in"),
+        (&wal, "give --wal-dir"),
+        (&log, "the directory of the log file"),
+    ] {
+        let error = format!("{:#}", check(node, &[flag]).await.expect_err(why));
+        assert!(error.contains(why), "{error}");
+    }
+
+    // A new cluster takes only the keys of the snapshot.
+    std::fs::create_dir(&typo)?;
+    check(node, &[&data, &log, &snapshot]).await?;
+    let mut snapshot_alone = isolated(&environment::node()?);
+    snapshot_alone.args(["check", &snapshot]).current_dir(&typo);
+    run(snapshot_alone).await?;
+    assert_eq!(typo.read_dir()?.count(), 0, "a check has left files");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
