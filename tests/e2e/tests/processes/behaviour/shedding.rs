@@ -1,5 +1,6 @@
 //! Clients of a follower that stutters.
 
+mod full;
 mod tokens;
 
 use std::process::Command;
