@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (
@@ -70,12 +72,14 @@ func (c *crowd) run(next command) (r report) {
 	switch next.Verb {
 	case "add":
 		r.Served, err = c.add(next.Count, next.Profile)
+	case "retry":
+		r.Served, err = c.retry(next.Count, next.Profile)
 	case "check":
 		r.Served, err = c.check()
 	case "put":
 		r.Served, err = c.put(next.Count, next.ValueBytes)
 	default:
-		log.Fatalf("unknown verb %q; expected add, check or put", next.Verb)
+		log.Fatalf("unknown verb %q; expected add, retry, check or put", next.Verb)
 	}
 	if err != nil {
 		r.Error = err.Error()
@@ -110,6 +114,26 @@ func (c *crowd) add(count int, p profile) (int, error) {
 		}
 		return err
 	})
+}
+
+// retry starts clients that all have the default address, and keep trying to open a watch until the program exits.
+func (c *crowd) retry(count int, p profile) (int, error) {
+	config, err := p.config(c.endpoint)
+	if err != nil {
+		return 0, err
+	}
+	for range count {
+		go func() {
+			for ; ; time.Sleep(retryPause) {
+				if etcd, err := clientv3.New(config); err == nil {
+					for range etcd.Watch(context.Background(), p.Prefix) {
+					}
+					etcd.Close()
+				}
+			}
+		}()
+	}
+	return count, nil
 }
 
 // check lets the first client of each prefix write a key, and then checks all clients.

@@ -72,6 +72,12 @@ impl Crowd {
         Ok((served, error))
     }
 
+    /// Adds clients at the test's own address that keep trying to open a watch.
+    pub(super) async fn add_retrying(&mut self, count: u64, profile: &Profile) -> Result<()> {
+        let command = json!({"verb": "retry", "count": count, "profile": profile});
+        self.run(&command).await.map(drop)
+    }
+
     /// Lets the first client of each prefix write a key. Fails unless all clients can read, all watches get that
     /// event, and all leases exist.
     pub(super) async fn check(&mut self) -> Result<Report> {

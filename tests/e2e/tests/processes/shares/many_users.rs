@@ -1,21 +1,24 @@
 //! The connections of some users lock out neither root, nor the backup, nor another user.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{Permission, UserAddOptions};
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, LOOPBACK};
 use raftery_e2e::environment::is_soak;
 use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::pki::{Credentials, profile};
+use raftery_e2e::{http, wait};
 use raftery_state::auth::BACKUP_NAME;
 use raftery_tls::Usage;
 
 use super::crowd::{Crowd, Profile};
 use super::limited::{LimitedCluster, scaled_mib};
 use super::many_clients::check_refusal_is_reported;
+use super::{TIMEOUT, pool_metric};
 
 /// A kube-apiserver without CRDs has so many connections to each member, and as many watches in total.
 const API_SERVER_CONNECTIONS: u64 = 60;
+const RETRYING_CLIENTS: u64 = 200;
 const ROOT_PASSWORD: &str = "secret";
 
 /// All watches are at one member, as they can be after a rolling update.
@@ -53,6 +56,10 @@ async fn a_user_that_takes_all_connections_locks_nobody_out() -> Outcome {
     assert!(left >= API_SERVER_CONNECTIONS, "{left}");
     assert_eq!(calm.check().await?.interrupted, 0);
     check_refusal_is_reported(node).await?;
+
+    loud.add_retrying(RETRYING_CLIENTS, &idle).await?;
+    check_probe_passes_retrying_clients(cluster).await?;
+    check_root_and_backup(cluster).await?;
     Ok(limited.finish_step(&format!(
         "one user takes {taken} connections (then: {error})"
     ))?)
@@ -109,6 +116,21 @@ async fn check_root_and_backup(cluster: &Cluster) -> Result<()> {
         .await
         .map(drop)
         .context("the backup gets no snapshot")
+}
+
+/// As behind a proxy, the probe has the address and the certificate of the clients that retry.
+async fn check_probe_passes_retrying_clients(cluster: &Cluster) -> Result<()> {
+    let (node, proxy) = (&cluster.nodes[0], issue(cluster, "loud")?);
+    wait::until("the queue of guests is full", TIMEOUT, async || {
+        let refused = pool_metric(node, "refused_total", "guests").await?;
+        ensure!(refused > 0, "no guest was refused");
+        Ok(())
+    })
+    .await?;
+    let probe = format!("{}/livez", node.client_url());
+    let (status, page) = http::get_with(&probe, Some((&proxy.tls()?, LOOPBACK))).await?;
+    ensure!(status == 200, "{page}");
+    Ok(())
 }
 
 fn issue(cluster: &Cluster, user: &str) -> Result<Credentials> {
