@@ -16,13 +16,13 @@ use pin_project_lite::pin_project;
 use tokio::sync::oneshot;
 
 /// The number of polls between two probes.
-const PROBE_INTERVAL: usize = 32;
+const PROBE_INTERVAL: usize = 64;
 /// Tasks queue once a probe has waited this long.
 const PROBE_WAIT_MAX: Duration = Duration::from_millis(40);
-/// Batches are sized to take about this long.
+/// Batches are sized to take about this long, or as long as the member's other work between two of them.
 const BATCH_TIME: Duration = Duration::from_millis(5);
-const BATCH_TASKS_MIN: usize = 4;
-const BATCH_TASKS_MAX: usize = 256;
+const BATCH_TASKS_MIN: usize = 8;
+const BATCH_TASKS_MAX: usize = 512;
 const NO_PROBE: u64 = u64::MAX;
 
 tokio::task_local! {
@@ -36,6 +36,8 @@ pub(crate) struct ClientTasks {
     connections: AtomicU64,
     /// The microseconds after `created_at` at which the running probe is late.
     late_at_us: AtomicU64,
+    /// The time that the tasks of the last batch have taken.
+    batch_us: AtomicU64,
     queue: Mutex<Queue>,
 }
 
@@ -81,6 +83,12 @@ pub(crate) fn run_connection<F: Future>(
     }
 }
 
+/// Returns the next turn of the running connection if the member is overloaded.
+pub(crate) fn next_turn() -> Option<oneshot::Receiver<()>> {
+    let connection = CONNECTION.try_with(Clone::clone).ok()??;
+    connection.all.queue_if_overloaded(connection.number)
+}
+
 impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for RequestExecutor {
     fn execute(&self, task: F) {
         tokio::spawn(InTurn {
@@ -96,14 +104,21 @@ impl<F: Future> Future for InTurn<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        if let (Some(connection), None) = (this.connection, &this.turn) {
-            *this.turn = connection.all.queue_if_overloaded(connection.number);
+        let Some(ConnectionTasks { all, number }) = this.connection else {
+            return this.task.poll(cx);
+        };
+        if this.turn.is_none() {
+            *this.turn = all.queue_if_overloaded(*number);
         }
-        if let Some(turn) = this.turn {
-            let _ = ready!(Pin::new(turn).poll(cx));
-            *this.turn = None;
-        }
-        this.task.poll(cx)
+        let Some(turn) = this.turn else {
+            return this.task.poll(cx);
+        };
+        let _ = ready!(Pin::new(turn).poll(cx));
+        *this.turn = None;
+        let began = Instant::now();
+        let result = this.task.poll(cx);
+        (all.batch_us).fetch_add(began.elapsed().as_micros() as u64, Relaxed);
+        result
     }
 }
 
@@ -114,6 +129,7 @@ impl ClientTasks {
             polls: AtomicUsize::new(1),
             connections: AtomicU64::new(0),
             late_at_us: AtomicU64::new(NO_PROBE),
+            batch_us: AtomicU64::new(0),
             queue: Mutex::default(),
         })
     }
@@ -148,7 +164,9 @@ impl ClientTasks {
         loop {
             let began = Instant::now();
             tokio::task::yield_now().await;
-            batch_tasks = match began.elapsed() < BATCH_TIME {
+            let spent = Duration::from_micros(self.batch_us.swap(0, Relaxed));
+            let round = began.elapsed();
+            batch_tasks = match round < BATCH_TIME || spent < round / 2 {
                 true => (batch_tasks * 2).min(BATCH_TASKS_MAX),
                 false => (batch_tasks / 2).max(BATCH_TASKS_MIN),
             };
@@ -230,7 +248,22 @@ mod tests {
     async fn raft_and_other_connections_overtake_a_flood() {
         assert_eq!(overtaken(None).await, [REQUESTS, REQUESTS + 1]);
         let positions = overtaken(Some(ClientTasks::new())).await;
-        assert!(positions.iter().all(|it| *it < 100), "{positions:?}");
+        assert!(positions.iter().all(|it| *it < 130), "{positions:?}");
+    }
+
+    #[tokio::test]
+    async fn other_work_does_not_starve_the_queue() {
+        let all = ClientTasks::new();
+        all.start_probe();
+        std::thread::sleep(PROBE_WAIT_MAX);
+        let mut turns = Vec::from_iter((0..1_000).map(|_| all.queue_if_overloaded(0).unwrap()));
+        let mut rounds = 0;
+        while turns[999].try_recv().is_err() {
+            std::thread::sleep(BATCH_TIME);
+            tokio::task::yield_now().await;
+            rounds += 1;
+        }
+        assert!(rounds < 20, "{rounds}");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -16,12 +16,14 @@ use std::task::{Context, Poll, ready};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::server::frame_head::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameScanner, HEAD_BYTES, HEADERS, Head, PADDED,
     PAYLOAD_BYTES_MAX, PREFACE,
 };
+use crate::server::overload::next_turn;
 use crate::server::unread_frames::RequestBodies;
 
 /// Frames with so many bytes cost no budget.
@@ -32,12 +34,17 @@ const FRAMES_PER_ROUND: usize = 512;
 const MERGED_BYTES_MAX: usize = 4 << 10;
 /// Limit on the streams with merged bytes. The client chooses their IDs, and the library hasn't checked them yet.
 const MERGED_STREAMS_MAX: usize = 2_048;
+/// Under overload, a connection ends its turn after the read that completes so many requests. The others wait in the
+/// socket, where they take far less memory than as queued tasks, which no pool counts.
+const REQUESTS_PER_TURN: usize = 16;
 
 /// Decides which bytes of a connection the library may have.
 struct Gate {
     scanner: FrameScanner,
     /// The small frames that may still pass in this round.
     allowance: usize,
+    /// The requests that have passed since the last check for overload.
+    requests: usize,
     /// Bytes that have arrived and not passed.
     input: BytesMut,
     /// For each stream, payloads that are together smaller than [`FREE_BYTES_MIN`].
@@ -51,6 +58,7 @@ impl Gate {
         Self {
             scanner: FrameScanner::after(PREFACE.len()),
             allowance: FRAMES_PER_ROUND,
+            requests: 0,
             input: BytesMut::new(),
             merged: BTreeMap::new(),
             is_within_headers: false,
@@ -71,6 +79,7 @@ impl Gate {
             let is_small = head.kind == DATA
                 && head.flags & END_STREAM == 0
                 && (head.payload_bytes < FREE_BYTES_MIN || head.flags & PADDED != 0);
+            self.requests += usize::from(head.kind == HEADERS);
             self.allowance -= usize::from(is_small);
         }
         self.scanner.skip_payload(&mut rest);
@@ -101,6 +110,7 @@ impl Gate {
                 break;
             }
             let frame = self.input.split_to(HEAD_BYTES + head.payload_bytes);
+            self.requests += usize::from(head.kind == HEADERS);
             let is_merged = (head.kind, head.flags) == (DATA, 0)
                 && head.payload_bytes <= MERGED_BYTES_MAX
                 && !self.is_within_headers
@@ -160,6 +170,8 @@ pub(super) struct Paced<T> {
     /// Takes the unread frames while the gate is closed. A task of its own runs after the library has handed out the
     /// requests that it has read.
     taking: Option<AbortOnDropHandle<()>>,
+    /// Under overload, nothing more is read before this turn.
+    turn: Option<oneshot::Receiver<()>>,
 }
 
 impl<T> Paced<T> {
@@ -170,6 +182,7 @@ impl<T> Paced<T> {
             gate: Gate::new(),
             passed: Bytes::new(),
             taking: None,
+            turn: None,
         }
     }
 }
@@ -186,6 +199,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Paced<T> {
             gate,
             passed,
             taking,
+            turn,
         } = &mut *self;
         let Some(bodies) = bodies else {
             return Pin::new(stream).poll_read(cx, buf);
@@ -203,6 +217,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for Paced<T> {
                 if !passed.is_empty() {
                     break;
                 }
+            }
+            if gate.requests >= REQUESTS_PER_TURN {
+                (gate.requests, *turn) = (0, next_turn());
+            }
+            if let Some(next) = turn {
+                let _ = ready!(next.poll_unpin(cx));
+                *turn = None;
             }
             let filled = buf.filled().len();
             ready!(Pin::new(&mut *stream).poll_read(cx, buf))?;
