@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/election.proto",
         "proto/imports.proto",
         "proto/insight.proto",
+        "proto/quotas.proto",
         "proto/peer.proto",
         "proto/admin.proto",
     ];

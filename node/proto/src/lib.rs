@@ -4,6 +4,7 @@
 //!   served (port 2379).
 //! - [`imports`]: for data that enters a new cluster (port 2379).
 //! - [`insight`]: for the console (port 2379).
+//! - [`quotas`]: for quotas by prefix (port 2379).
 //! - [`peer`]: between members (port 2380).
 //! - [`admin`]: for the operator (port 2382).
 //!
@@ -22,6 +23,9 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors"
 
 /// With this metadata, `Maintenance.Snapshot` sends only leases and users. etcd ignores it.
 pub const SNAPSHOT_WITHOUT_KEYS: &str = "raftery-without-keys";
+
+/// The trailer that names the rule of a prefix quota which has refused a write.
+pub const QUOTA_TRAILER: &str = "raftery-quota";
 
 /// The errors of a quarantined member contain this text, and so does an entry of `errors` in its `Maintenance.Status`.
 pub const QUARANTINED: &str = "this member is quarantined";
@@ -51,10 +55,26 @@ pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
+pub use self::raftery::admin::v1 as admin;
 pub use self::raftery::imports::v1 as imports;
+pub use self::raftery::quotas::v1 as quotas;
 
-/// The generated code finds [`authpb`] only from the depth of its package.
+/// The generated code finds other packages only from the depth of its package.
 mod raftery {
+    pub mod admin {
+        /// The admin protocol.
+        pub mod v1 {
+            tonic::include_proto!("raftery.admin.v1");
+        }
+    }
+
+    pub mod quotas {
+        /// Quotas by key prefix.
+        pub mod v1 {
+            tonic::include_proto!("raftery.quotas.v1");
+        }
+    }
+
     pub mod imports {
         /// The import of data into a new cluster.
         pub mod v1 {
@@ -71,9 +91,4 @@ pub mod insight {
 /// The peer protocol.
 pub mod peer {
     tonic::include_proto!("raftery.peer.v1");
-}
-
-/// The admin protocol.
-pub mod admin {
-    tonic::include_proto!("raftery.admin.v1");
 }

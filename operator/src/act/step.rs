@@ -277,6 +277,7 @@ impl Writer<'_> {
                 .map(drop),
             Step::Configure { scoring } => {
                 let request = admin::ConfigureRequest {
+                    prefix_quotas: None,
                     cluster_config: Some(scoring.into()),
                 };
                 node.configure(with_deadline(request)).await.map(drop)

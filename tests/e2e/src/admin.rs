@@ -67,7 +67,11 @@ impl Admin {
     /// Changes the settings by which members are judged. Must be sent to the leader.
     pub async fn configure(&self, config: ClusterConfig) -> Result<()> {
         let cluster_config = Some(config);
-        let request = limited(ConfigureRequest { cluster_config }, CHANGE_TIMEOUT);
+        let request = ConfigureRequest {
+            cluster_config,
+            prefix_quotas: None,
+        };
+        let request = limited(request, CHANGE_TIMEOUT);
         self.client().configure(request).await?;
         Ok(())
     }

@@ -113,6 +113,7 @@ impl Counters {
             throttled_ms: millis(now.throttled, before.throttled),
             resident_bytes: process::resident_bytes().unwrap_or(0),
             total_bytes: self.handle.db_bytes(),
+            revision: self.handle.header().revision,
             memory_refusals: now.memory_refusals.saturating_sub(before.memory_refusals) as u32,
             connection_refusals: (now.connection_refusals)
                 .saturating_sub(before.connection_refusals) as u32,
