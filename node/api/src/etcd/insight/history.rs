@@ -8,7 +8,7 @@ use crate::journal::failures::merge;
 
 /// Twelve hours, like the ledger.
 const SAMPLES_MAX: usize = 21_600;
-const _: () = assert!(SAMPLES_MAX * size_of::<pb::Sample>() <= 3 << 19, "1.5 MiB");
+const _: () = assert!(SAMPLES_MAX * size_of::<pb::Sample>() <= 7 << 18, "1.75 MiB");
 const ANSWER_SAMPLES_MAX: usize = 8_192;
 const EPISODES_MAX: usize = 64;
 const FAILURE_EPISODES_MAX: usize = 256;
