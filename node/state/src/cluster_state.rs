@@ -25,6 +25,7 @@ use crate::leaderships::{LEADERSHIPS_MAX, Leadership};
 use crate::leases::{LEASE_TTL_MAX_S, Leases};
 use crate::live_move::{Move, MovePhase};
 use crate::members::{MemberRecord, Members, peer_url_in_use};
+use crate::prefix_rules::{QuotaChange, QuotaRuleError, QuotaRules};
 
 /// Settings that apply to the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -72,6 +73,9 @@ pub struct ClusterState {
     /// The last member that was allowed to exit because of a damaged store.
     #[serde(skip)]
     pub exit_grant: Option<MemberId>,
+    /// The rules of quotas by prefix, in the order of the store's counters.
+    #[serde(skip)]
+    pub quota_rules: QuotaRules,
 }
 
 /// Where a cluster's data comes from, if it wasn't all written by the clients of one lineage.
@@ -96,6 +100,9 @@ const LAYOUT_WITH_MOVE: u8 = 11;
 /// The same for a state whose [`Origin`], [`Auth`], optional [`Move`], [`Leadership`]s and exit grant follow. Only
 /// entries of [`ClusterVersion::MARKS_LEADERSHIPS`] set the last two.
 const LAYOUT_WITH_LEADERSHIPS: u8 = 12;
+/// The first byte of a state that has [`QuotaRules`]. They follow, and then the rest of the state in one of the other
+/// layouts. Only entries of [`ClusterVersion::PREFIX_QUOTAS`] set rules.
+const LAYOUT_WITH_QUOTAS: u8 = 13;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -113,6 +120,17 @@ impl ClusterState {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
+        let rest = self.encode_without_quotas()?;
+        if self.quota_rules.is_empty() {
+            return Ok(rest);
+        }
+        let mut bytes = postcard::to_extend(&self.quota_rules, vec![LAYOUT_WITH_QUOTAS])
+            .map_err(CommandError::Command)?;
+        bytes.extend_from_slice(&rest);
+        Ok(bytes.into())
+    }
+
+    fn encode_without_quotas(&self) -> Result<Bytes, CommandError> {
         let bytes = if !self.leaderships.is_empty() || self.exit_grant.is_some() {
             let (live_move, leaderships) = (self.live_move(), &self.leaderships);
             let fields = (self, &self.origin, &self.auth, live_move, leaderships);
@@ -135,6 +153,17 @@ impl ClusterState {
     /// # Errors
     /// If a newer build wrote the state.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
+        let (quota_rules, rest) = match bytes.strip_prefix(&[LAYOUT_WITH_QUOTAS]) {
+            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            None => (QuotaRules::default(), bytes),
+        };
+        Ok(Self {
+            quota_rules,
+            ..Self::decode_without_quotas(rest)?
+        })
+    }
+
+    fn decode_without_quotas(bytes: &[u8]) -> Result<Self, CommandError> {
         match bytes.split_first() {
             Some((&LAYOUT, fields)) => postcard::from_bytes(fields).map_err(CommandError::Command),
             Some((&LAYOUT_WITH_ORIGIN, fields)) => {
@@ -211,6 +240,17 @@ impl ClusterState {
                 .is_some_and(|it| it.phase == MovePhase::Copying && it.attempt > 0)
     }
 
+    /// Returns the rules after a change. Call this before proposing it, because an older member cannot decode the entry.
+    ///
+    /// # Errors
+    /// If the cluster version is too low, or the rules would be invalid.
+    pub fn quota_rules_after(&self, change: &QuotaChange) -> Result<QuotaRules, QuotaRuleError> {
+        if self.settings.cluster_version < ClusterVersion::PREFIX_QUOTAS {
+            return Err(QuotaRuleError::NotEnabled);
+        }
+        self.quota_rules.changed(change)
+    }
+
     /// Applies the change of the log entry `at`.
     ///
     /// # Errors
@@ -284,6 +324,10 @@ impl ClusterState {
             Command::Auth(change) => {
                 let changed = self.auth.apply(change);
                 return Outcome::Auth(changed.map(|auth| self.auth = Arc::new(auth)));
+            }
+            Command::ChangeQuotas(change) => {
+                let changed = self.quota_rules_after(&change);
+                return Outcome::Quotas(changed.map(|rules| self.quota_rules = rules));
             }
             Command::SetScoring(scoring) => self.settings.scoring = scoring,
             Command::BindDisk {

@@ -11,6 +11,7 @@
 //! | 6 | an idle leader writes the lease clock and the ledger less often |
 //! | 7 | the store packs large values, and followers read and write in one round trip |
 //! | 8 | [`crate::command::Command::MarkLeadership`], [`crate::command::Command::GrantExit`] |
+//! | 9 | [`crate::command::Command::ChangeQuotas`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -51,8 +52,10 @@ impl ClusterVersion {
     pub const MARKS_LEADERSHIPS: Self = Self(8);
     /// From this version on, the log decides whether a member with a damaged store may exit.
     pub const GRANTS_EXITS: Self = Self(8);
+    /// From this version on, there can be quotas by prefix.
+    pub const PREFIX_QUOTAS: Self = Self(9);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(8);
+    pub const HIGHEST: Self = Self(9);
 }
 
 impl Default for ClusterVersion {

@@ -28,6 +28,7 @@ use crate::import::{ImportError, ImportStep};
 use crate::leases::{LEASE_TTL_MAX_S, LeaseRenewal};
 use crate::live_move::MoveStep;
 use crate::members::is_peer_url;
+use crate::prefix_rules::{QuotaChange, QuotaRuleError};
 
 const LAYOUT_VERSION: u8 = 1;
 /// Used only while authentication is on, so only from [`ClusterVersion::USERS`] on.
@@ -164,6 +165,8 @@ pub enum Command {
         /// The index of the configuration whose votes the leader has counted.
         membership_index: u64,
     },
+    /// Changes the rules of quotas by prefix. Needs [`ClusterVersion::PREFIX_QUOTAS`].
+    ChangeQuotas(QuotaChange),
 }
 
 /// How a command uses the lease clock.
@@ -186,7 +189,7 @@ impl Command {
             Self::Write { op, .. } => Some(Need::Write(op)),
             Self::GrantLease { .. } => Some(Need::AnyUser),
             Self::RevokeLease { lease } => Some(Need::UseLeases(std::slice::from_ref(lease))),
-            Self::Auth(_) => Some(Need::Root),
+            Self::Auth(_) | Self::ChangeQuotas(_) => Some(Need::Root),
             Self::OpenCluster
             | Self::SetAlarm { .. }
             | Self::UpdateMember { .. }
@@ -224,6 +227,7 @@ impl Command {
             | Self::RevokeLease { .. } => true,
             Self::Import(step) => *step != ImportStep::Await,
             Self::Auth(change) => !matches!(change, AuthChange::Declare(_)),
+            Self::ChangeQuotas(change) => !matches!(change, QuotaChange::Replace(_)),
             Self::OpenCluster
             | Self::SetScoring(_)
             | Self::Ledger(_)
@@ -238,7 +242,7 @@ impl Command {
         }
     }
 
-    /// Returns true for commands that rebind or move a member, or that stop all writes. Followers in a
+    /// Returns true for commands that rebind or move a member, or that can stop writes. Followers in a
     /// managed cluster may not forward them.
     #[must_use]
     pub fn is_administrative(&self) -> bool {
@@ -246,6 +250,7 @@ impl Command {
             self,
             Self::BindDisk { .. }
                 | Self::UpdateMember { .. }
+                | Self::ChangeQuotas(_)
                 | Self::SetAlarm {
                     is_raised: true,
                     ..
@@ -281,6 +286,7 @@ impl Command {
             | Self::ExpireLeases { .. }
             | Self::Import(_)
             | Self::Auth(_)
+            | Self::ChangeQuotas(_)
             | Self::MarkLeadership { .. }
             | Self::GrantExit { .. }
             | Self::EndLineage { .. } => ClockUse::None,
@@ -309,6 +315,9 @@ pub enum ForwardError {
     /// The step of an import is invalid; the same request of a client would be refused.
     #[error(transparent)]
     Import(#[from] ImportError),
+    /// The rule of a quota is invalid; the same request of a client would be refused.
+    #[error(transparent)]
+    Quota(#[from] QuotaRuleError),
     /// The command belongs to a member other than the sender.
     #[error("the command belongs to member {0}, but another member sent it")]
     Origin(MemberId),
@@ -364,10 +373,12 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
         Command::GrantLease { lease, ttl_s } => check_grant(*lease, *ttl_s)?,
         Command::Import(ImportStep::Await)
         | Command::EndLineage { .. }
+        | Command::ChangeQuotas(QuotaChange::Replace(_))
         | Command::Auth(AuthChange::Declare(_)) => {
             return Err(ForwardError::LeaderOnly);
         }
         Command::Import(step) => step.validate()?,
+        Command::ChangeQuotas(change) => change.validate()?,
         Command::BindDisk { .. }
         | Command::Publish { .. }
         | Command::SetAlarm { .. }
@@ -432,6 +443,8 @@ pub enum Outcome {
     Denied(AuthError),
     /// The result of [`Command::Auth`].
     Auth(Result<(), AuthError>),
+    /// The result of [`Command::ChangeQuotas`].
+    Quotas(Result<(), QuotaRuleError>),
     /// The result of [`Command::SetAlarm`]: whether the alarm is active after it was raised, or was active
     /// before it ended.
     Alarm(bool),
@@ -572,6 +585,7 @@ pub fn adds_data(data: &[u8]) -> bool {
             | Command::ExpireLeases { .. }
             | Command::RestartLeases { .. }
             | Command::Auth(_)
+            | Command::ChangeQuotas(_)
             | Command::MarkLeadership { .. }
             | Command::GrantExit { .. }
             | Command::EndLineage { .. },

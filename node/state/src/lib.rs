@@ -34,6 +34,8 @@ mod maintenance;
 mod members;
 mod memory_limit;
 mod outages;
+mod prefix_admission;
+mod prefix_rules;
 mod quota;
 mod space_alarm;
 mod state;
@@ -57,6 +59,10 @@ pub use self::log_retention::{LogCut, LogRetention, LogRetentionOptions};
 pub use self::maintenance::{SpaceWork, unless_damaged};
 pub use self::members::{MemberRecord, Members, is_peer_url, peer_url_in_use};
 pub use self::memory_limit::{MemoryLimit, MemoryVerdict, VoterLimits};
+pub use self::prefix_admission::{FullPrefix, QuotaAdmission, QuotaReservation, QuotaVerdict};
+pub use self::prefix_rules::{
+    QUOTA_PREFIX_BYTES_MAX, QUOTA_RULES_MAX, QuotaChange, QuotaRule, QuotaRuleError, QuotaRules,
+};
 pub use self::quota::Quota;
 pub use self::space_alarm::{SpaceAlarm, SpaceUsage};
 pub use self::state::{

@@ -8,9 +8,12 @@ use raftery_store::{Rewrite, RewriteNeeds, StoreIoError, SyncPoint};
 
 use crate::state::{State, StateError};
 
+/// The keys that one step counts for new quotas.
+const COUNT_VISITS_MAX: usize = 4_096;
+
 /// The next step to free disk space.
 pub enum SpaceWork<F: Fs> {
-    /// Some compacted revisions were freed. There may be more.
+    /// Some compacted revisions were freed, or some keys were counted for a new quota. There may be more.
     Swept,
     /// Some segments have to be rewritten.
     Rewrite(Rewrite<F>),
@@ -50,9 +53,10 @@ impl<F: Fs> State<F> {
     }
 
     /// Frees some compacted revisions, or chooses segments that contain mostly dead data. On a full disk,
-    /// it also chooses segments with less dead data.
+    /// it also chooses segments with less dead data. Each call also counts some keys for new quotas.
     pub fn next_space_work(&mut self, is_full: bool) -> SpaceWork<F> {
-        if self.store.sweep() {
+        let is_counting = self.store.count_prefixes(COUNT_VISITS_MAX);
+        if self.store.sweep() || is_counting {
             return SpaceWork::Swept;
         }
         // On a full disk, begin with what fits: a larger copy would fail again and again.

@@ -22,6 +22,16 @@ pub struct Quota {
 }
 
 impl Quota {
+    /// Adds compaction at the quota to any retention if `--auto-compaction-at-quota` is true, or if it is unset and the
+    /// cluster has quotas by prefix. Those limit only live data, so one tenant's history could fill the store.
+    #[must_use]
+    pub fn beside_retention(self, at_quota: Option<bool>, has_rules: bool) -> Self {
+        Self {
+            compacts: self.compacts || at_quota.unwrap_or(has_rules),
+            ..self
+        }
+    }
+
     /// Returns true if a store of `bytes` has room for `added_bytes`.
     #[must_use]
     pub fn fits(self, bytes: u64, added_bytes: u64) -> bool {

@@ -52,6 +52,11 @@ impl SpaceAlarm {
         }
     }
 
+    /// Replaces the quota, which changes with the rules; see [`Quota::beside_retention`].
+    pub fn set_quota(&mut self, quota: Quota) {
+        self.quota = quota;
+    }
+
     /// Returns the command that raises or ends the alarm, unless the alarm is right. Call this several times a
     /// second, but not while the previous command is under way.
     pub fn check(&mut self, now: Instant, usage: SpaceUsage<'_>) -> Option<Command> {

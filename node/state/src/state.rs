@@ -21,6 +21,7 @@ use crate::command::{self, Command, Outcome};
 use crate::error::CommandError;
 use crate::import::{Import, ImportError, ImportStep, bump_write};
 use crate::live_move::MoveStep;
+use crate::prefix_rules::QuotaRule;
 
 /// The state can't be read or written. The process must exit, except when the disk is full or an open store
 /// has met damage.
@@ -136,6 +137,7 @@ impl<F: Fs + Clone> State<F> {
             state.drop_old_ledger_blocks();
             state.set_store_leases();
             state.choose_store_format();
+            state.count_for_quotas(usize::MAX);
             return Ok(state);
         }
         let cluster = ClusterState::default();
@@ -222,7 +224,10 @@ impl<F: Fs + Clone> State<F> {
                         state.store.record_applied(at, None, None)?;
                         return Ok(Some(Outcome::Import(Err(ImportError::OtherPosition))));
                     }
-                    Command::Import(_) | Command::EndLineage { .. } | Command::Auth(_)
+                    Command::Import(_)
+                    | Command::EndLineage { .. }
+                    | Command::Auth(_)
+                    | Command::ChangeQuotas(_)
                         if !options.may_take_long =>
                     {
                         return Ok(None);
@@ -272,6 +277,9 @@ impl<F: Fs + Clone> State<F> {
         let outcome = state.cluster.apply(entry.id, change)?;
         if let Outcome::Granted(Ok(lease)) = outcome {
             state.store.add_lease(lease);
+        }
+        if let Outcome::Quotas(Ok(())) = outcome {
+            state.count_for_quotas(QUICK_VISITS_MAX);
         }
         check_version(&state.cluster, state.cluster_version_max)?;
         state.choose_store_format();
@@ -456,6 +464,13 @@ impl<F: Fs + Clone> State<F> {
         }
     }
 
+    /// Tells the store the prefixes of the rules, and counts some keys of new ones. Maintenance counts the rest.
+    fn count_for_quotas(&mut self, visits_max: usize) {
+        let scopes = self.cluster.quota_rules.iter().map(QuotaRule::scope);
+        self.store.set_count_scopes(scopes);
+        self.store.count_prefixes(visits_max);
+    }
+
     fn drop_old_ledger_blocks(&mut self) {
         self.store
             .drop_blobs_before(self.cluster.ledger.oldest_block());
@@ -498,6 +513,7 @@ impl<F: Fs + Clone> State<F> {
         self.drop_old_ledger_blocks();
         self.set_store_leases();
         self.choose_store_format();
+        self.count_for_quotas(usize::MAX);
         Ok(retired)
     }
 }

@@ -13,6 +13,7 @@ use crate::key::Key;
 use crate::key_map::KeyMap;
 use crate::key_range::KeyRange;
 use crate::lease_keys::LeaseKeys;
+use crate::prefix_counters::PrefixCounters;
 use crate::recent_counts::RecentCounts;
 use crate::record::{Record, Revision};
 use crate::tombstone_groups::TombstoneGroups;
@@ -67,6 +68,7 @@ pub(crate) struct Index {
     pub(crate) live_bytes: u64,
     pub(crate) live_keys: u64,
     pub(crate) leases: LeaseKeys,
+    pub(crate) prefixes: PrefixCounters,
     pub(crate) recent_counts: RecentCounts,
     heap: HeapBytes,
 }
@@ -168,6 +170,7 @@ impl Index {
             live_bytes: 0,
             live_keys: 0,
             leases: LeaseKeys::default(),
+            prefixes: PrefixCounters::default(),
             recent_counts: RecentCounts::default(),
             heap: HeapBytes::default(),
         }
@@ -310,6 +313,11 @@ impl Index {
         })
     }
 
+    /// See [`PrefixCounters::count`].
+    pub(crate) fn count_prefixes(&mut self, visits_max: usize) -> bool {
+        self.prefixes.count(&self.keys, visits_max)
+    }
+
     /// A write that is rolled back leaves its revision in the tree. That must not slow down reads of the newest state.
     fn tree_revision(&self, revision: i64) -> i64 {
         let is_newest =
@@ -358,6 +366,7 @@ impl Index {
             0
         };
         self.live_bytes = self.live_bytes + live_bytes(&key, Some(&write)) - superseded;
+        self.prefixes.replace(&key, previous.as_ref(), Some(&write));
         let change = Change::new(key.clone(), &write, superseded + own);
         self.push_change(change);
         Some(IndexedWrite { key, before })
@@ -408,8 +417,10 @@ impl Index {
         };
         self.logical_bytes -= popped.logical_bytes(key);
         let restored = self.history(key).and_then(|all| all.writes().last());
+        let restored = restored.copied();
+        self.prefixes.replace(key, Some(&popped), restored.as_ref());
         let exists = restored.is_some_and(|write| !write.is_tombstone());
-        let restored = live_bytes(key, restored);
+        let restored = live_bytes(key, restored.as_ref());
         self.live_keys = self.live_keys + u64::from(exists) - u64::from(!popped.is_tombstone());
         self.live_bytes = self.live_bytes + restored - live_bytes(key, Some(&popped));
         self.pop_change(restored + tombstone_bytes(key));

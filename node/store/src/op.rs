@@ -131,7 +131,7 @@ impl WriteOp {
 }
 
 impl PutOp {
-    fn added_bytes(&self) -> u64 {
+    pub(crate) fn added_bytes(&self) -> u64 {
         tombstone_bytes(&self.key) + self.value.len() as u64
     }
 }

@@ -8,7 +8,8 @@ const DELETE_BYTES: u64 = 17;
 /// A history that is allocated separately grows by about this, and by at most two thirds.
 const HISTORY_GROWTH_BYTES: u64 = 32;
 
-/// The memory of the index: keys, histories, the list of changes, the keys of leases, hash tables and the tree.
+/// The memory of the index: keys, histories, the list of changes, the keys of leases, the counters of prefixes, hash
+/// tables and the tree.
 ///
 /// It differs slightly between members, so applying an entry must not depend on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -24,7 +25,8 @@ pub struct IndexMemory {
 
 impl Index {
     pub(crate) fn memory(&self) -> IndexMemory {
-        let live_bytes = self.live_key_memory() + self.leases.memory_bytes();
+        let live_bytes =
+            self.live_key_memory() + self.leases.memory_bytes() + self.prefixes.memory_bytes;
         let history = self.deleted_key_memory()
             + self.heap.histories
             + self.changed.memory_bytes()
