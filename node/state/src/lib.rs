@@ -36,6 +36,7 @@ mod memory_limit;
 mod outages;
 mod prefix_admission;
 mod prefix_rules;
+mod prefix_usage;
 mod quota;
 mod space_alarm;
 mod state;
@@ -63,6 +64,7 @@ pub use self::prefix_admission::{FullPrefix, QuotaAdmission, QuotaReservation, Q
 pub use self::prefix_rules::{
     QUOTA_PREFIX_BYTES_MAX, QUOTA_RULES_MAX, QuotaChange, QuotaRule, QuotaRuleError, QuotaRules,
 };
+pub use self::prefix_usage::{QuotaScan, QuotaUsage};
 pub use self::quota::Quota;
 pub use self::space_alarm::{SpaceAlarm, SpaceUsage};
 pub use self::state::{

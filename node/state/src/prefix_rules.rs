@@ -96,7 +96,7 @@ impl QuotaRules {
                 if other.name == rule.name {
                     return Err(QuotaRuleError::DuplicateName(name()));
                 }
-                if other.each == rule.each && other.prefix == rule.prefix {
+                if other.counts_same_keys(rule) {
                     return Err(QuotaRuleError::DuplicatePrefix(other.name.clone(), name()));
                 }
             }
@@ -156,6 +156,10 @@ impl QuotaRule {
             Some(max) => used as f64 / max as f64,
         };
         ratio(used.bytes, self.bytes_max).max(ratio(used.keys, self.keys_max))
+    }
+
+    pub(crate) fn counts_same_keys(&self, other: &Self) -> bool {
+        self.each == other.each && self.prefix == other.prefix
     }
 
     pub(crate) fn scope(&self) -> CountScope {

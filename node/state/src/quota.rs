@@ -22,12 +22,12 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// Adds compaction at the quota to any retention if `--auto-compaction-at-quota` is true, or if it is unset and the
-    /// cluster has quotas by prefix. Those limit only live data, so one tenant's history could fill the store.
+    /// Applies `--auto-compaction-at-quota`, which works beside any retention. If it is unset, quotas by prefix turn it
+    /// on. They limit only live data, so one tenant's history could fill the store.
     #[must_use]
     pub fn beside_retention(self, at_quota: Option<bool>, has_rules: bool) -> Self {
         Self {
-            compacts: self.compacts || at_quota.unwrap_or(has_rules),
+            compacts: at_quota.unwrap_or(self.compacts || has_rules),
             ..self
         }
     }
