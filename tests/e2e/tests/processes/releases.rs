@@ -153,6 +153,11 @@ async fn a_killed_cluster_of_2722d14_keeps_passwords_and_rights() -> Outcome {
     Ok(check_opens_whole(&mut Sample::unpack("2722d14/users", 3).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_abc3df3_with_marks_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("abc3df3/users", 3).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;
