@@ -10,6 +10,9 @@ use raftery_store::{LiveCount, PrefixCounter};
 use crate::prefix_rules::{QuotaRule, QuotaRules};
 use crate::state::State;
 
+/// The name of a child can be as long as a key.
+const REPORTED_BYTES_MAX: usize = 2_048;
+
 /// The use of one rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuotaUsage {
@@ -18,6 +21,7 @@ pub struct QuotaUsage {
     /// Whether the figures may be too low, because the existing keys are still being counted.
     pub is_counting: bool,
     /// The fullest selected prefixes, fullest first. A rule without `each` has its prefix even if that is empty.
+    /// Prefixes are cut after 2,048 bytes.
     pub prefixes: Vec<(Bytes, LiveCount)>,
     /// The number of all selected prefixes.
     pub prefix_count: u64,
@@ -96,6 +100,7 @@ impl RuleScan {
     fn add(&mut self, prefix: &[u8], fill: Fill, prefixes_max: usize) {
         self.count += 1;
         let fill = Reverse(fill);
+        let prefix = &prefix[..prefix.len().min(REPORTED_BYTES_MAX)];
         if self.fullest.len() < prefixes_max {
             self.fullest.push((fill, Bytes::copy_from_slice(prefix)));
         } else if let Some(mut emptiest) = self.fullest.peek_mut()

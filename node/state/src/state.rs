@@ -628,5 +628,8 @@ mod state_leases_test;
 #[path = "state_move_test.rs"]
 mod state_move_test;
 #[cfg(test)]
+#[path = "state_quotas_test.rs"]
+mod state_quotas_test;
+#[cfg(test)]
 #[path = "state_test.rs"]
 mod state_test;

@@ -194,7 +194,11 @@ pub(super) fn original(rng: &mut Rng) -> (Member, ImportSource, Vec<ImportedWrit
 }
 
 /// Returns the steps of one importer. Its batches may end inside a revision.
-fn steps(source: ImportSource, mut writes: &[ImportedWrite], size: usize) -> Vec<ImportStep> {
+pub(super) fn steps(
+    source: ImportSource,
+    mut writes: &[ImportedWrite],
+    size: usize,
+) -> Vec<ImportStep> {
     let (mut steps, mut after) = (vec![ImportStep::Begin(source)], None);
     while let Some(batch) = writes
         .split_off(..size.min(writes.len()))

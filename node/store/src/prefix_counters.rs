@@ -9,6 +9,9 @@ use crate::key::{Key, compare};
 use crate::key_map::KeyMap;
 use crate::key_range::key_after;
 
+/// The part of a [`KeyMap`] that does not grow with its keys.
+const EMPTY_MAP_BYTES: u64 = 4 << 10;
+
 /// The keys that exist below a prefix.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LiveCount {
@@ -252,7 +255,7 @@ impl PrefixCounter {
             Counts::Each {
                 children,
                 name_bytes,
-            } => name_bytes + children.memory_bytes_with(children.len()),
+            } => EMPTY_MAP_BYTES + name_bytes + children.memory_bytes_with(children.len()),
         }
     }
 }

@@ -15,6 +15,7 @@ macro_rules! defects {
         node { $($(#[$node_doc:meta])* $node:ident,)* }
         cloud { $($(#[$cloud_doc:meta])* $cloud:ident,)* }
         lies { $($(#[$lies_doc:meta])* $lies:ident,)* }
+        quotas { $($(#[$quotas_doc:meta])* $quotas:ident,)* }
         scarce { $($(#[$scarce_doc:meta])* $scarce:ident,)* }
         zoned { $($(#[$zoned_doc:meta])* $zoned:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
@@ -26,6 +27,7 @@ macro_rules! defects {
             $($(#[$node_doc])* $node,)*
             $($(#[$cloud_doc])* $cloud,)*
             $($(#[$lies_doc])* $lies,)*
+            $($(#[$quotas_doc])* $quotas,)*
             $($(#[$scarce_doc])* $scarce,)*
             $($(#[$zoned_doc])* $zoned,)*
             $($(#[$planner_doc])* $planner,)*
@@ -39,6 +41,8 @@ macro_rules! defects {
             pub const CLOUD: &[Self] = &[$(Self::$cloud),*];
             /// The defects that the simulator must detect when disks go back to volume snapshots, or rot.
             pub const LIES: &[Self] = &[$(Self::$lies),*];
+            /// The defects that the simulator must detect in its runs with quotas by prefix.
+            pub const QUOTAS: &[Self] = &[$(Self::$quotas),*];
             /// The defects that the planner's walks with scarce storage must detect.
             pub const SCARCE: &[Self] = &[$(Self::$scarce),*];
             /// The defects that the planner's walks in zones must detect.
@@ -254,6 +258,31 @@ defects! { node {
     GrantWhileDamaged,
     /// A leader grants an exit before it has scrubbed its own store.
     GrantBeforeScrub,
+} quotas {
+    /// The writes of a transaction that is rolled back stay in the counters.
+    CountRolledBack,
+    /// A write counts although the scan for a new rule has yet to visit its key.
+    CountAheadOfScan,
+    /// Only the rule with the longest prefix counts a key.
+    CountLongestOnly,
+    /// A change of one rule makes all of them count again.
+    RecountAllRules,
+    /// A member that has started serves before it has counted.
+    CountLateAfterStart,
+    /// So does one that has installed a snapshot.
+    CountLateAfterSnapshot,
+    /// Checkpoints and snapshots lack the rules.
+    ForgetQuotaRules,
+    /// Admission ignores the member's own writes in flight.
+    IgnoreWritesInFlight,
+    /// The writes in flight of all children of a rule count for each.
+    ShareWritesInFlight,
+    /// Admission ignores the second branch of a transaction.
+    IgnoreFailureBranch,
+    /// A full prefix refuses puts that do not grow.
+    RefuseSameSize,
+    /// Existing keys cannot grow beyond the limit.
+    NoRoomToGrow,
 } scarce {
     /// Volumes take all of a ResourceQuota.
     GrowWithoutSpare,
@@ -414,6 +443,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
             .iter()
             .chain(Defect::CLOUD)
             .chain(Defect::LIES)
+            .chain(Defect::QUOTAS)
             .chain(Defect::SCARCE)
             .chain(Defect::ZONED)
             .chain(Defect::PLANNER)

@@ -473,7 +473,7 @@ impl Disk {
 }
 
 /// Opens the member's state, or creates an empty one.
-fn open_state(fs: &MemFs, log_base: u64) -> Result<State<MemFs>, StateError> {
+pub(crate) fn open_state(fs: &MemFs, log_base: u64) -> Result<State<MemFs>, StateError> {
     let data_dir = Path::new(DATA_DIR);
     State::open_reaching(
         fs.clone(),

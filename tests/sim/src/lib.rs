@@ -33,6 +33,7 @@
 //! Seeds from [`FIRST_CLOUD_SEED`] on run in a *cloud* instead, with the product's default settings. Its links are
 //! ordered streams with delay, bandwidth and queues, and its clients are greedy or quiet. Beside the same properties,
 //! it checks progress while the fault lasts (`world/cloud`). [`hours`] has the long runs that check judging.
+//! [`quotas`] has the runs that check quotas by prefix.
 //!
 //! [`run`] returns a [`Report`], or the first [`Violation`] with its seed. `make sim SEED=17`
 //! repeats a run and prints each event. `make sim` searches for seeds that violate a property.
@@ -57,6 +58,7 @@ mod member;
 mod model;
 mod network;
 mod queue;
+pub mod quotas;
 mod report;
 mod store_maintenance;
 mod streams;

@@ -3,6 +3,8 @@
 
 #[path = "mutants/lies.rs"]
 mod lies;
+#[path = "mutants/quotas.rs"]
+mod quotas;
 
 use std::collections::BTreeMap;
 use std::panic;

@@ -1,7 +1,9 @@
 //! Checks that a number of runs violate no property and that every kind of fault and input occurs in them.
 //! Also repeats the seeds that once found a bug, and checks that stale reads are found.
 
-use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, run, run_tenants};
+use std::collections::BTreeMap;
+
+use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, quotas, run, run_tenants};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
 const CLOUD_SEEDS: u64 = 60;
@@ -63,6 +65,18 @@ fn fifty_connections_do_not_slow_down_another_user() {
     let run_case = |seed| run_tenants(Options::new(seed, EVENTS)).err();
     let violations = Vec::from_iter((FIRST_CLOUD_SEED..).take(12).filter_map(run_case));
     assert!(violations.is_empty(), "{violations:#?}");
+}
+
+/// `SEEDS` sets the number of runs.
+#[test]
+fn quota_counters_equal_a_scan_and_overshoot_is_bounded() {
+    let seeds = std::env::var("SEEDS").map_or(12, |it| it.parse().expect("a number"));
+    let mut cases = BTreeMap::new();
+    for seed in 1..=seeds {
+        quotas::run(seed, &mut cases).unwrap_or_else(|violation| panic!("{violation:#?}"));
+    }
+    println!("{cases:#?}");
+    assert_eq!(cases.len(), quotas::Case::COUNT);
 }
 
 #[test]

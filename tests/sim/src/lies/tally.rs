@@ -18,7 +18,7 @@ macro_rules! occurrences {
 occurrences! {
     ThreeMembers: "clusters of three members",
     FiveMembers: "clusters of five members",
-    Upgrade: "cluster versions that rose from 7 to 8",
+    Upgrade: "cluster versions that rose from 7 to the highest",
     Write: "acknowledged writes",
     Read: "linearizable reads",
     Crash: "crashes",
