@@ -127,6 +127,9 @@ pub struct NodeConfig {
     pub runtime_threads: Option<NonZeroU8>,
     /// The old revisions that this node compacts while it leads.
     pub auto_compaction: Option<AutoCompaction>,
+    /// Whether this node also compacts when the quota or the memory runs short. `None`: in quota mode, and while
+    /// the cluster has quotas by prefix.
+    pub auto_compaction_at_quota: Option<bool>,
     /// The most learners in the cluster.
     pub max_learners: usize,
     /// Whether a member can't be removed if the remaining ones couldn't form a quorum.
@@ -215,6 +218,7 @@ impl Default for NodeConfig {
             warning_apply_duration: Duration::from_millis(100),
             runtime_threads: None,
             auto_compaction: None,
+            auto_compaction_at_quota: None,
             max_learners: 1,
             strict_reconfig_check: true,
             corrupt_check_time: None,
@@ -330,6 +334,13 @@ impl NodeConfig {
             options.auto_compaction_mode,
             options.auto_compaction_retention,
         )?;
+        config.auto_compaction_at_quota = options.auto_compaction_at_quota;
+        if config.auto_compaction == Some(AutoCompaction::Quota)
+            && config.auto_compaction_at_quota == Some(false)
+        {
+            let warning = "--auto-compaction-at-quota=false overrides --auto-compaction-mode=quota";
+            config.warnings.push(warning.to_owned());
+        }
         config.cluster_version_max = options.test_cluster_version_max;
         config.playground_file = options.test_playground_file;
         if options.admin_token_file.is_some() {

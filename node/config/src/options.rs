@@ -303,6 +303,9 @@ options! {
         /// Mode of automatic compaction: periodic, revision or quota. quota takes no retention, and compacts the
         /// older half of the history when the quota or the memory runs short [default: periodic].
         auto_compaction_mode: CompactionMode = "MODE",
+        /// Compact the older half of the history when the quota or the memory runs short, even if the retention
+        /// would keep it [default: true in quota mode and while the cluster has quotas by prefix].
+        auto_compaction_at_quota: bool = SWITCH,
         /// Maximum number of learners in the cluster [default: 1].
         max_learners: usize = "COUNT",
         /// Reject the removal of a member if the remaining members could not form a quorum [default: true].
