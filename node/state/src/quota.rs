@@ -22,6 +22,16 @@ pub struct Quota {
 }
 
 impl Quota {
+    /// Applies `--auto-compaction-at-quota`, which works beside any retention. If it is unset, quotas by prefix turn it
+    /// on. They limit only live data, so one tenant's history could fill the store.
+    #[must_use]
+    pub fn beside_retention(self, at_quota: Option<bool>, has_rules: bool) -> Self {
+        Self {
+            compacts: at_quota.unwrap_or(self.compacts || has_rules),
+            ..self
+        }
+    }
+
     /// Returns true if a store of `bytes` has room for `added_bytes`.
     #[must_use]
     pub fn fits(self, bytes: u64, added_bytes: u64) -> bool {
