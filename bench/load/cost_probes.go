@@ -20,6 +20,7 @@ const (
 	electionService    = "/v3electionpb.Election/"
 	importService      = "/raftery.imports.v1.Import/"
 	insightService     = "/raftery.insight.v1.Insight/"
+	quotasService      = "/raftery.quotas.v1.Quotas/"
 	healthService      = "/grpc.health.v1.Health/"
 
 	asked = "asked for"
@@ -40,6 +41,11 @@ func (p *prober) cycles() []cycle {
 		{false, p.leaseProbes()},
 		{true, statusProbes()},
 		{true, authProbes()},
+		{true, []probe{
+			{method: quotasService + "Set", variant: "for a prefix without keys", request: fields("probe", "unused/", int64(0), int64(1))},
+			{method: quotasService + "List", request: fields()},
+			{method: quotasService + "Delete", request: fields("probe")},
+		}},
 		{true, []probe{
 			{method: maintenanceService + "Hash", request: fields(), grows: stored},
 			{method: maintenanceService + "HashKV", request: fields(), grows: stored},

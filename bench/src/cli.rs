@@ -389,8 +389,11 @@ pub(crate) struct BuildCostArgs {
     #[command(flatten)]
     pub(crate) paths: ProgramPaths,
     /// Path of the other raftery-node, such as a release
-    #[arg(long, value_name = "PATH")]
-    pub(crate) baseline: PathBuf,
+    #[arg(long, value_name = "PATH", required_unless_present = "quotas")]
+    pub(crate) baseline: Option<PathBuf>,
+    /// Spread the keys over 1,000 prefixes with quotas. The baseline has no quotas, and defaults to the same build
+    #[arg(long)]
+    pub(crate) quotas: bool,
     /// Measured time of each workload in each round, in seconds
     #[arg(long, default_value = "3", value_parser = parse_seconds)]
     pub(crate) seconds: Duration,

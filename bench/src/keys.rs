@@ -41,6 +41,15 @@ impl Keys {
         Self::with_pool(count, value_bytes, LARGE_POOL_BYTES)
     }
 
+    /// Like `new`, with keys in groups of ten: key 42 is `bench/000004/2`. They have no [`Keys::number`].
+    pub(crate) fn in_groups(count: usize, value_bytes: usize) -> Self {
+        let name = |number: usize| format!("bench/{:06}/{}", number / 10, number % 10).into_bytes();
+        Self {
+            names: (0..count).flat_map(name).collect(),
+            ..Self::new(count, value_bytes)
+        }
+    }
+
     fn with_pool(count: usize, value_bytes: usize, pool_bytes: usize) -> Self {
         let mut names = Vec::with_capacity(count * KEY_BYTES);
         for number in 0..count {

@@ -169,8 +169,18 @@ impl Connection {
         method: &str,
         request: &impl Message,
     ) -> Result<A> {
+        self.call_method("etcdserverpb.Auth", method, request).await
+    }
+
+    /// Calls any unary method.
+    pub(crate) async fn call_method<A: Message + Default>(
+        &mut self,
+        service: &str,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<A> {
         let mut url = self.paths.put.clone().into_parts();
-        url.path_and_query = Some(format!("/etcdserverpb.Auth/{method}").parse()?);
+        url.path_and_query = Some(format!("/{service}/{method}").parse()?);
         let answer = self.call(url.try_into()?, request).await;
         answer.with_context(|| format!("{method} failed"))
     }

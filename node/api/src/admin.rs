@@ -25,6 +25,7 @@ use tonic::{Code, Request, Response, Status};
 
 use self::status::status_response;
 use crate::entrance::CODES;
+use crate::etcd::quotas::decode_rule;
 use crate::journal::unix_ms;
 use crate::server::tls::NodeTls;
 
@@ -390,15 +391,21 @@ impl Admin for AdminService {
         &self,
         request: Request<pb::ConfigureRequest>,
     ) -> Result<Response<pb::ConfigureResponse>, Status> {
-        let Some(config) = request.into_inner().cluster_config else {
+        let request = request.into_inner();
+        if request.cluster_config.is_none() && request.prefix_quotas.is_none() {
             return Err(Status::invalid_argument("cluster_config is missing"));
-        };
+        }
         let present = self.handle.scoring().await;
-        let scoring = config.scoring(present);
+        let scoring = (request.cluster_config).map_or(present, |config| config.scoring(present));
         scoring
             .validate()
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.leader_status()?;
+        if let Some(quotas) = request.prefix_quotas {
+            let rules = quotas.rules.into_iter().map(decode_rule).collect();
+            let replaced = self.handle.replace_prefix_quotas(rules).await;
+            self.record("Configure", "quotas".to_owned(), replaced)?;
+        }
         if scoring != present {
             self.handle
                 .set_scoring(scoring)

@@ -16,6 +16,7 @@ pub(crate) mod large;
 mod lease;
 mod lock;
 mod maintenance;
+pub(crate) mod quotas;
 mod range_stream;
 mod watch;
 
@@ -40,6 +41,7 @@ use raftery_proto::etcdserverpb::lease_server::LeaseServer;
 use raftery_proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use raftery_proto::imports::import_server::ImportServer;
 use raftery_proto::insight::insight_server::InsightServer;
+use raftery_proto::quotas::quotas_server::QuotasServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
 use raftery_replica::client::Client;
@@ -84,6 +86,8 @@ impl EtcdServices {
             .max_decoding_message_size(message_bytes_max);
         let insight = InsightServer::new(insight::InsightService(unread.clone(), sources))
             .max_decoding_message_size(message_bytes_max);
+        let quotas = QuotasServer::new(quotas::QuotasService(unread.clone()))
+            .max_decoding_message_size(message_bytes_max);
         let elections = ElectionServer::new(election::ElectionService(contests, unread))
             .max_decoding_message_size(message_bytes_max);
         let maintenance = maintenance::MaintenanceService::new(handle.clone());
@@ -94,6 +98,7 @@ impl EtcdServices {
             .add_service(MaintenanceServer::new(maintenance))
             .add_service(import)
             .add_service(insight)
+            .add_service(quotas)
             .add_service(locks)
             .add_service(elections)
             .add_service(HealthServer::new(health::HealthService::new(

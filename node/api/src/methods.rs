@@ -7,7 +7,7 @@ use self::Kind::{AnswerStream, Following, Hash, TwoWay, Unary, Waiting};
 use self::Right::{AnyName, Anyone, Backup, Content, LatestRoot, Nothing, Root};
 use self::ServedBy::{AnyMember, Voter};
 use self::Service::{
-    Auth, Cluster, Election, Health, Import, Insight, Kv, Lease, Lock, Maintenance, Watch,
+    Auth, Cluster, Election, Health, Import, Insight, Kv, Lease, Lock, Maintenance, Quotas, Watch,
 };
 
 /// Size limit for requests of the Lease service, which contain only numbers.
@@ -37,6 +37,7 @@ pub(crate) enum Service {
     Election,
     Import,
     Insight,
+    Quotas,
     Health,
 }
 
@@ -81,7 +82,7 @@ pub(crate) enum Right {
 
 /// The most frequent methods come first.
 #[rustfmt::skip]
-pub(crate) static METHODS: [Method; 65] = [
+pub(crate) static METHODS: [Method; 68] = [
     row(Kv,          "/etcdserverpb.KV/Range",                    Unary,        AnyMember, Content,    &["kv/range"]),
     row(Kv,          "/etcdserverpb.KV/RangeStream",              AnswerStream, Voter,     Content,    &[]),
     row(Kv,          "/etcdserverpb.KV/Put",                      Unary,        Voter,     Content,    &["kv/put"]),
@@ -144,6 +145,9 @@ pub(crate) static METHODS: [Method; 65] = [
     row(Insight,     "/raftery.insight.v1.Insight/Keys",          Unary,        AnyMember, Content,    &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Clients",       Unary,        AnyMember, Root,       &[]),
     row(Insight,     "/raftery.insight.v1.Insight/Requests",      Unary,        AnyMember, Root,       &[]),
+    row(Quotas,      "/raftery.quotas.v1.Quotas/List",            Unary,        AnyMember, Content,    &[]),
+    row(Quotas,      "/raftery.quotas.v1.Quotas/Set",             Unary,        Voter,     Root,       &[]),
+    row(Quotas,      "/raftery.quotas.v1.Quotas/Delete",          Unary,        Voter,     Root,       &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/Watch",              AnswerStream, AnyMember, Nothing,    &[]),
@@ -189,6 +193,11 @@ impl Method {
         (self.service, self.kind, self.right) == (Kv, Unary, Content)
     }
 
+    /// Returns true if an open console calls this method regularly.
+    pub(crate) fn is_for_console(&self) -> bool {
+        self.service == Insight || (self.service, self.right) == (Quotas, Content)
+    }
+
     /// Returns true if a call may be idle for days.
     pub(crate) fn is_long(&self) -> bool {
         matches!(self.kind, Waiting | Following | TwoWay)
@@ -211,7 +220,7 @@ impl Method {
             Insight => self.right != Content,
             Maintenance => self.right != Root,
             Cluster | Auth => matches!(self.name(), "MemberList" | "Authenticate"),
-            Kv | Watch | Lease | Lock | Election | Import => false,
+            Kv | Watch | Lease | Lock | Election | Import | Quotas => false,
         }
     }
 
@@ -222,7 +231,7 @@ impl Method {
 
     /// Returns true if etcd has this service, so that the metadata of etcd's clients counts.
     pub(crate) fn is_etcds(&self) -> bool {
-        !matches!(self.service, Import | Insight | Health)
+        !matches!(self.service, Import | Insight | Quotas | Health)
     }
 }
 

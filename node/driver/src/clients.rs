@@ -29,6 +29,11 @@ pub trait Clients: Debug {
 pub trait Waiter: Debug {
     /// Returns false once the client has left, or its time is over.
     fn is_waiting(&self) -> bool;
+
+    /// Returns true if the driver must keep this value while its command is in flight, even if the client has left.
+    fn awaits_entry(&self) -> bool {
+        self.is_waiting()
+    }
 }
 
 /// A command of this member or of one of its clients.

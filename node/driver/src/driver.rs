@@ -315,7 +315,7 @@ impl<C: Clients> Driver<C> {
         work.readers.sweep(now, timeout);
         work.renewals.sweep();
         work.entries.retain(|awaiting| match awaiting {
-            Awaiting::Client(client) => client.is_waiting(),
+            Awaiting::Client(client) => client.awaits_entry(),
             Awaiting::Renewals(request) => work.renewals.is_under_way(*request),
         });
         self.sweep_admission(now, timeout);

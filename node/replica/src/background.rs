@@ -14,7 +14,7 @@ use std::time::Duration;
 use raftery_config::NodeConfig;
 use raftery_raft::{ConfChange, MemberId};
 use raftery_state::command::Command;
-use raftery_state::{Quota, SpaceAlarm, SpaceUsage, highest_common_version, learners_to_promote};
+use raftery_state::{SpaceAlarm, SpaceUsage, highest_common_version, learners_to_promote};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
@@ -84,16 +84,22 @@ pub(crate) async fn warn_of_changed_urls(
 }
 
 /// Reports whether this member has space for more data, until the driver has ended.
-pub(crate) async fn report_space(running: Arc<RunningMember>, quota: Quota) {
+pub(crate) async fn report_space(running: Arc<RunningMember>) {
     let mut ticks = tokio::time::interval(SPACE_CHECK_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let shared = &running.shared;
-    let mut alarm = SpaceAlarm::new(clock::now(), running.me.id, quota, running.request_timeout);
+    let mut alarm = SpaceAlarm::new(
+        clock::now(),
+        running.me.id,
+        running.quota(),
+        running.request_timeout,
+    );
     loop {
         ticks.tick().await;
         if running.driver.inputs.is_closed() {
             return;
         }
+        alarm.set_quota(running.quota());
         let usage = SpaceUsage {
             bytes: shared.logical_bytes(),
             live_bytes: shared.live_bytes(),

@@ -7,6 +7,7 @@ mod exporting;
 mod inspecting;
 mod leases;
 mod long_txns;
+mod prefix_quotas;
 mod quota;
 mod reading;
 mod rights;

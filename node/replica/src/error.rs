@@ -8,7 +8,9 @@ use raftery_driver::{Refusal, WriteError};
 use raftery_raft::{LogId, MemberId, ProposeError};
 use raftery_state::auth::AuthError;
 use raftery_state::command::TooLarge;
-use raftery_state::{AlarmKind, ImportError, LeaseError, MembershipError, StateError};
+use raftery_state::{
+    AlarmKind, ImportError, LeaseError, MembershipError, QuotaRuleError, StateError,
+};
 use raftery_store::{ReadError, RequestError as InvalidRequest, StoreError};
 use raftery_wal::WalError;
 
@@ -24,6 +26,12 @@ pub enum RequestError {
     /// The store has reached its quota or a disk is full, so writes that add data are refused.
     #[error("no space: delete keys and compact, or raise --quota-backend-bytes")]
     NoSpace,
+    /// A prefix has reached the limit of the rule with this name.
+    #[error("a prefix has reached quota {0:?}: delete keys, or raise the quota")]
+    PrefixFull(String),
+    /// A change of the quotas by prefix was refused. The box keeps the result of every request small.
+    #[error(transparent)]
+    QuotaRule(Box<QuotaRuleError>),
     /// The stored state has reached the memory limit of a voter. The text begins like etcd's for a full store.
     #[error(
         "mvcc: database space exceeded: the keys have reached the memory limit of a member. Delete keys and \
@@ -173,6 +181,12 @@ impl From<AlarmKind> for RequestError {
             AlarmKind::NoSpace => Self::NoSpace,
             AlarmKind::Corrupt => Self::Corrupt,
         }
+    }
+}
+
+impl From<QuotaRuleError> for RequestError {
+    fn from(error: QuotaRuleError) -> Self {
+        Self::QuotaRule(Box::new(error))
     }
 }
 

@@ -1,9 +1,10 @@
 //! Translates errors to etcd's gRPC codes and messages. Clients recognise errors by the message, so it
 //! must be exactly that of etcd's `rpctypes/error.go`.
 
+use raftery_proto::QUOTA_TRAILER;
 use raftery_raft::ConfChangeError;
 use raftery_state::auth::AuthError;
-use raftery_state::{ImportError, LeaseError, MembershipError};
+use raftery_state::{ImportError, LeaseError, MembershipError, QuotaRuleError};
 use raftery_store::{RequestError as InvalidRequest, StoreError};
 use tonic::{Code, Status};
 
@@ -68,6 +69,8 @@ pub fn to_status(error: &RequestError) -> Status {
             return status;
         }
         RequestError::NoSpace => (Code::ResourceExhausted, "mvcc: database space exceeded"),
+        RequestError::PrefixFull(rule) => return prefix_full(rule),
+        RequestError::QuotaRule(refusal) => return quota_change(refusal),
         RequestError::Corrupt => (Code::DataLoss, "corrupt cluster"),
         RequestError::TooManyRequests => (Code::ResourceExhausted, TOO_MANY_REQUESTS),
         RequestError::NoLeader => (Code::Unavailable, "no leader"),
@@ -128,6 +131,30 @@ pub fn for_resuming(status: Status) -> Status {
     }
     let message = format!("{}; try again", status.message());
     Status::with_metadata(Code::Unavailable, message, status.metadata().clone())
+}
+
+fn prefix_full(rule: &str) -> Status {
+    let mut status = to_status(&RequestError::NoSpace);
+    // A rule's name is a DNS label, so it is valid metadata.
+    if let Ok(rule) = rule.parse() {
+        status.metadata_mut().insert(QUOTA_TRAILER, rule);
+    }
+    status
+}
+
+fn quota_change(error: &QuotaRuleError) -> Status {
+    let code = match error {
+        QuotaRuleError::NotEnabled => Code::FailedPrecondition,
+        QuotaRuleError::NotFound(_) => Code::NotFound,
+        QuotaRuleError::InvalidName(_)
+        | QuotaRuleError::EmptyPrefix(_)
+        | QuotaRuleError::LongPrefix(_)
+        | QuotaRuleError::NoLimit(_)
+        | QuotaRuleError::DuplicateName(_)
+        | QuotaRuleError::DuplicatePrefix(..)
+        | QuotaRuleError::TooMany => Code::InvalidArgument,
+    };
+    Status::new(code, error.to_string())
 }
 
 fn auth_code(error: AuthError) -> Code {

@@ -11,6 +11,7 @@ mod importing;
 mod membership;
 mod moving;
 mod overview;
+mod prefix_quotas;
 mod recovery;
 mod users;
 mod version;

@@ -25,6 +25,7 @@ pub mod handle;
 mod limits;
 mod memory_gate;
 pub mod metrics;
+mod prefix_gate;
 pub mod request_threads;
 mod requests;
 mod running;

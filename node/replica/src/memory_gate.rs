@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::error::RequestError;
 use crate::limits::memory::container_limit_bytes;
+use crate::limits::quota::QuotaSettings;
 use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
 
@@ -20,7 +21,7 @@ pub(crate) struct MemoryGate {
     shared: Arc<SharedStatus>,
     /// 0 if no voter has a limit.
     limit_bytes: AtomicU64,
-    compacts: bool,
+    quota_settings: QuotaSettings,
     in_flight_bytes: AtomicU64,
     refusals: Counter,
     pub(crate) compactions: Counter,
@@ -34,11 +35,15 @@ pub(crate) struct AdmittedWrite<'a> {
 }
 
 impl MemoryGate {
-    pub(crate) fn new(shared: &Arc<SharedStatus>, compacts: bool, metrics: &Metrics) -> Self {
+    pub(crate) fn new(
+        shared: &Arc<SharedStatus>,
+        quota_settings: QuotaSettings,
+        metrics: &Metrics,
+    ) -> Self {
         Self {
             shared: Arc::clone(shared),
             limit_bytes: container_limit_bytes().unwrap_or(0).into(),
-            compacts,
+quota_settings,
             in_flight_bytes: AtomicU64::new(0),
             refusals: metrics.get(
                 "raftery_stored_memory_refusals",
@@ -60,7 +65,11 @@ impl MemoryGate {
         let bytes = self.limit_bytes.load(Ordering::Relaxed);
         (bytes > 0).then(|| MemoryLimit {
             bytes,
-            compacts: self.compacts && !self.shared.is_importing(),
+            compacts: self
+                .quota_settings
+                .quota(self.shared.has_prefix_quotas())
+                .compacts
+                && !self.shared.is_importing(),
         })
     }
 

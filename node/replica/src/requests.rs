@@ -3,6 +3,8 @@
 pub(crate) mod lease_renewals;
 pub(crate) mod proposer;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use raftery_driver::{Clients, Proposal, Waiter};
 use raftery_raft::{Instant, LogId, LogIndex, MemberId, Term};
@@ -11,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::RequestError;
+use crate::prefix_gate::ReservedRoom;
 
 /// The answer to a proposal: the index of its entry, and the result of applying it on this member.
 pub(crate) type ProposalResult = Result<(LogIndex, Outcome), RequestError>;
@@ -32,23 +35,35 @@ pub(crate) type DriverInput = raftery_driver::Input<Replies>;
 
 /// Sends one answer to a request.
 #[derive(Debug)]
-pub(crate) struct Reply<T>(oneshot::Sender<T>);
+pub(crate) struct Reply<T> {
+    sender: oneshot::Sender<T>,
+    room: Option<Arc<ReservedRoom>>,
+}
 
 impl<T> Reply<T> {
     pub(crate) fn channel() -> (Self, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
-        (Self(sender), receiver)
+        (Self { sender, room: None }, receiver)
+    }
+
+    /// Keeps the room of a write reserved until the write is applied or has failed.
+    pub(crate) fn holding(self, room: Option<Arc<ReservedRoom>>) -> Self {
+        Self { room, ..self }
     }
 
     /// Does nothing if the client has left.
     pub(crate) fn send(self, answer: T) {
-        let _ = self.0.send(answer);
+        let _ = self.sender.send(answer);
     }
 }
 
 impl<T: std::fmt::Debug> Waiter for Reply<T> {
     fn is_waiting(&self) -> bool {
-        !self.0.is_closed()
+        !self.sender.is_closed()
+    }
+
+    fn awaits_entry(&self) -> bool {
+        self.is_waiting() || self.room.as_ref().is_some_and(|room| !room.is_overdue())
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_raft::{ConfChange, LogIndex, MemberId, RoleKind, Status};
+use raftery_state::Quota;
 use tokio::sync::{oneshot, watch};
 use tonic::transport::Channel;
 
@@ -14,7 +15,9 @@ use crate::data::identity::LocalMember;
 use crate::data::state_lock::{self, State, StateLock};
 use crate::error::RequestError;
 use crate::limits::answers::AnswerBudget;
+use crate::limits::quota::QuotaSettings;
 use crate::memory_gate::MemoryGate;
+use crate::prefix_gate::PrefixGate;
 use crate::requests::ClientRequest;
 use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::Proposer;
@@ -41,6 +44,8 @@ pub struct RunningMember {
     /// The memory budget for large answers.
     pub answers: Arc<AnswerBudget>,
     pub(crate) memory_gate: MemoryGate,
+    pub(crate) prefix_gate: PrefixGate,
+    pub(crate) quota_settings: QuotaSettings,
     /// Opens streams for watchers.
     pub(crate) watch: WatchOpener,
     /// Whether this member has known no leader for a while; see [`RunningMember::leader_lost`].
@@ -85,6 +90,11 @@ impl RunningMember {
     /// Locks the replicated state for reading. Only for threads that may block.
     pub fn lock_state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
+    }
+
+    /// Returns the quota of the whole store, as it applies now.
+    pub(crate) fn quota(&self) -> Quota {
+        self.quota_settings.quota(self.shared.has_prefix_quotas())
     }
 
     /// Returns Raft's status as the driver last published it.

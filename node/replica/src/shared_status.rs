@@ -72,6 +72,8 @@ pub struct SharedStatus {
     auth: watch::Sender<Arc<Auth>>,
     /// Whether `auth` is enabled. Requests read this without a lock.
     is_auth_enabled: AtomicBool,
+    has_prefix_quotas: AtomicBool,
+    first_prefix_quota: Notify,
 
     // The watchdog.
     /// Whether the driver doesn't run, and so can't update `availability`.
@@ -116,6 +118,7 @@ impl SharedStatus {
             members: watch::Sender::new(cluster.members.clone()),
             auth: watch::Sender::new(Arc::clone(&cluster.auth)),
             is_auth_enabled: cluster.auth.is_enabled().into(),
+            has_prefix_quotas: (!cluster.quota_rules.is_empty()).into(),
             file_bytes: state.store.disk_bytes().into(),
             memory: of_memory::PublishedMemory::new(state),
             ..Self::default()

@@ -38,11 +38,12 @@ use crate::error::StartError;
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::memory::ClientMemory;
-use crate::limits::quota::quota_of;
+use crate::limits::quota::QuotaSettings;
 use crate::memory_gate::MemoryGate;
 use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
+use crate::prefix_gate::PrefixGate;
 use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::{ProposalMetrics, Proposer};
 use crate::running::RunningMember;
@@ -409,8 +410,11 @@ pub fn start_within(
         receiving: SnapshotReceiveLock::default(),
     };
     let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
+    let quota_settings = QuotaSettings::of(config);
     let running = Arc::new(RunningMember {
-        memory_gate: MemoryGate::new(&shared, quota_of(config).compacts, metrics),
+        memory_gate: MemoryGate::new(&shared, quota_settings, metrics),
+        prefix_gate: PrefixGate::default(),
+        quota_settings,
         me,
         driver: driver_handle,
         state,
@@ -430,8 +434,7 @@ pub fn start_within(
     });
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
-    let quota = quota_of(config);
-    let space_reports = background::report_space(Arc::clone(&running), quota);
+    let space_reports = background::report_space(Arc::clone(&running));
     let measure = background::measure_volume(Arc::clone(&running.shared), config.data_dir.clone());
     let urls = config.initial_advertise_peer_urls.clone();
     let check_urls =
@@ -439,13 +442,11 @@ pub fn start_within(
     let revoke_leases = revoke_expired_leases(Arc::clone(&running));
     let memory_limits = background::memory_limits::follow(Arc::clone(&running));
     let compactions = auto_compaction::quota_compactions(metrics);
-    let compaction = config.auto_compaction.map(|settings| {
-        let running = Arc::clone(&running);
-        tokio::spawn(auto_compaction::run(running, settings, quota, compactions))
-    });
+    let compaction =
+        auto_compaction::run(Arc::clone(&running), config.auto_compaction, compactions);
     let others = export_task
         .into_iter()
-        .chain(compaction)
+        .chain([tokio::spawn(compaction)])
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])

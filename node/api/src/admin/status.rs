@@ -11,7 +11,11 @@ use raftery_replica::moved::MovedMember;
 use raftery_replica::volume::VolumeSpace;
 use raftery_state::{Alarm, AlarmKind, Alarms, ClusterVersion, MemberRecord, Members};
 
+use crate::etcd::quotas;
 use crate::quarantine;
+
+/// The status has so many of the fullest prefixes of each quota.
+const FULLEST_PREFIXES: usize = 3;
 
 pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     let mut response = pb::StatusResponse {
@@ -68,6 +72,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.db_bytes = handle.db_bytes();
     response.quota_bytes = handle.quota_bytes();
     response.compacted_for_quota = handle.compacted_for_quota();
+    let usage = handle.prefix_quotas(FULLEST_PREFIXES).await.ok();
+    response.prefix_quotas = usage.map(|usage| quotas::report(handle, usage));
     let memory = handle.stored_memory();
     response.memory_pressure = memory.is_nearly_full.then_some(pb::MemoryPressure {
         limit_bytes: memory.limit_bytes,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use raftery_proto::insight as pb;
+use raftery_proto::{QUOTA_TRAILER, insight as pb};
 use raftery_replica::accounts::ClientName;
 use raftery_replica::actions::Actions;
 use tonic::{Code, Status};
@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use super::summary;
 use crate::journal::failures::cluster_fault;
 use crate::journal::{Journal, unix_ms};
-use crate::methods::{Kind, Method, Right, Service};
+use crate::methods::{Kind, Method, Right};
 use crate::server::messages::HEAD_BYTES;
 use crate::trace::Trace;
 
@@ -43,6 +43,8 @@ struct Details {
     /// Only an administrative request has one.
     subject: Option<String>,
     error: String,
+    /// Whether a quota by prefix has refused the request, which is not the cluster's fault.
+    exceeds_prefix_quota: bool,
 }
 
 impl Ending {
@@ -81,6 +83,7 @@ impl Ending {
             && let Some(status) = Status::from_header_map(headers)
         {
             status.message().clone_into(&mut self.details().error);
+            self.details().exceeds_prefix_quota = headers.contains_key(QUOTA_TRAILER);
         }
     }
 
@@ -103,7 +106,7 @@ impl Ending {
             user: client.user.to_string(),
             address: client.address.to_string(),
         };
-        if code != Code::Ok && method.is_key_request() {
+        if code != Code::Ok && method.is_key_request() && !details.exceeds_prefix_quota {
             let status = Status::new(code, details.error);
             if let Some(error) = cluster_fault(&status, took, details.range.is_some()) {
                 journal.failures().count(error, at_unix_ms);
@@ -134,7 +137,7 @@ impl Ending {
                 range_end,
             };
             // An open console would otherwise fill the list that it shows.
-            journal.add_slow(request, method.service != Service::Insight);
+            journal.add_slow(request, !method.is_for_console());
         }
     }
 

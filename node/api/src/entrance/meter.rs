@@ -16,7 +16,7 @@ use raftery_state::auth::{BACKUP_NAME, Login, MONITORING_NAME};
 
 use super::ending::{CODES, Ending};
 use crate::journal::Journal;
-use crate::methods::{Kind, METHODS, Method, Service};
+use crate::methods::{Kind, METHODS, Method};
 use crate::trace;
 
 const SECONDS_BUCKETS: [f64; 11] = [
@@ -158,7 +158,7 @@ impl ConnectionMeters {
             Arc::new(Payer { meters, account })
         };
         // An open console would otherwise be among the clients that it shows.
-        if method.service == Service::Insight {
+        if method.is_for_console() {
             return payer(Arc::new(Account::new(name())));
         }
         let mut last = self.last.lock().expect("no holder of the lock panics");

@@ -6,6 +6,7 @@ use raftery_config::parse_url;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::request_op::Request as Op;
+use raftery_proto::quotas;
 
 use crate::methods::Method;
 
@@ -77,6 +78,8 @@ pub(super) fn subject(method: &Method, message: &Bytes) -> Option<String> {
         "RoleRevokePermission" => {
             role(decode::<pb::AuthRoleRevokePermissionRequest>(message)?.role)
         }
+        "Set" => format!("quota {}", decode::<quotas::Rule>(message)?.name),
+        "Delete" => format!("quota {}", decode::<quotas::DeleteRequest>(message)?.name),
         "AuthEnable" | "AuthDisable" | "Defragment" | "Snapshot" => String::new(),
         _ => return None,
     })

@@ -88,7 +88,14 @@ pub(crate) fn to_status(error: RequestError) -> Status {
     match error {
         // etcd has no such error, and the code makes clients try again.
         RequestError::RightLost => error.into(),
-        error => Status::unknown(Status::from(error).message()),
+        error => {
+            let status = Status::from(error);
+            Status::with_metadata(
+                tonic::Code::Unknown,
+                status.message(),
+                status.metadata().clone(),
+            )
+        }
     }
 }
 

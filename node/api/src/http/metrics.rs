@@ -9,7 +9,7 @@ use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, VERSION};
 use raftery_raft::{MemberId, RoleKind};
 use raftery_replica::availability::Availability;
 use raftery_replica::handle::Handle;
-use raftery_replica::metrics::{Counter, FloatCounter, Gauge, Info, Metrics};
+use raftery_replica::metrics::{Counter, FloatCounter, FloatGauge, Gauge, Info, Metrics};
 use raftery_state::AlarmKind;
 
 pub(super) use self::process::STARTED_UNIX_S;
@@ -27,6 +27,7 @@ pub(super) async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
     read_versions(&page, &handle);
     read_raft(&page, &handle);
     read_store(&page, &handle).await;
+    read_prefix_quotas(&page, &handle).await;
     read_ledger(&page, &handle).await;
     read_clients(&page, &handle);
     (handle.metrics().encode() + &page.encode()).into()
@@ -96,6 +97,17 @@ async fn read_store(page: &Metrics, handle: &Handle) {
     if let Some(volume) = handle.volume() {
         page.set("raftery_volume_size_bytes", "Size of the file system with the data directory", volume.total_bytes);
         page.set("raftery_volume_free_bytes", "Free space in the file system with the data directory", volume.free_bytes);
+    }
+}
+
+#[rustfmt::skip]
+async fn read_prefix_quotas(page: &Metrics, handle: &Handle) {
+    for usage in handle.prefix_quotas(1).await.unwrap_or_default() {
+        let (rule, labels) = (&usage.rule, [("rule", &*usage.rule.name)]);
+        let fill: FloatGauge = page.labelled("raftery_prefix_quota_fill_ratio", "The used fraction of a quota in its fullest prefix, by bytes or keys", &labels);
+        fill.set(usage.prefixes.first().map_or(0.0, |(_, used)| rule.fill_ratio(*used)));
+        let refusals: Counter = page.labelled("raftery_prefix_quota_refusals", "Number of writes that this member has refused because of a quota by prefix", &labels);
+        refusals.inc_by(handle.prefix_quota_refusals(&rule.name));
     }
 }
 

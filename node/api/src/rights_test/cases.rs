@@ -5,7 +5,7 @@ use raftery_proto::authpb::Permission;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::request_op::Request as Op;
-use raftery_proto::{insight, v3electionpb as election, v3lockpb as lock};
+use raftery_proto::{insight, quotas, v3electionpb as election, v3lockpb as lock};
 
 use self::Needs::{Backup, Name, Nothing, Read, Root, User, ValidToken, Write};
 use super::caller::method;
@@ -74,6 +74,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
         case("Insight/Batch",       Name,       ()),
         case("Insight/Served",      Name,       ()),
         case("Insight/Position",    Name,       ()),
+        case("Quotas/List",         User,       ()),
         case("Lease/LeaseGrant",    User,       pb::LeaseGrantRequest { id: 0, ttl: 600 }),
 
         case("KV/Range",            Read, range(KEY, "")),
@@ -111,6 +112,8 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
 
         case("Insight/Clients",        Root, ()),
         case("Insight/Requests",       Root, ()),
+        case("Quotas/Set",             Root, quotas::Rule { name: alice(), prefix: "a/".into(), keys_max: Some(9), ..Default::default() }),
+        case("Quotas/Delete",          Root, quotas::DeleteRequest { name: alice() }),
         case("KV/Compact",             Root, pb::CompactionRequest { revision: 2, physical: false }),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Activate)),
         case("Maintenance/Alarm",      Root, alarm(AlarmAction::Deactivate)),

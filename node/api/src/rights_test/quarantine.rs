@@ -8,7 +8,7 @@ use super::cases::{self, KEY, LEASE};
 use super::{DENIED, Users, range};
 
 /// All other calls are refused, so a backup or a migration cannot read from this member either.
-const SERVED: &str = "Check List Authenticate MemberList Status Hash HashKV Snapshot Member Windows Batch Served \
+const SERVED: &str = "Authenticate MemberList Status Hash HashKV Snapshot Member Windows Batch Served \
     Clients Requests";
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn a_quarantined_member_only_describes_and_saves_its_data() {
     let root = nobody.log_in("root").await;
     for case in cases::all("http://127.0.0.1:1") {
         let is_served = SERVED.split(' ').any(|name| name == case.method.name())
-            || case.method.path == "/grpc.health.v1.Health/Watch";
+            || case.method.path.starts_with("/grpc.health.");
         for way in Way::all_to(case.method) {
             let error = root.error_by(way, case.method, &case.message).await;
             let what = format!("{} by {way:?}: {error:?}", case.method.path);

@@ -26,8 +26,7 @@ const MEMORY_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// Compacts old revisions while this member leads.
 pub(crate) async fn run(
     running: Arc<RunningMember>,
-    settings: AutoCompaction,
-    quota: Quota,
+    settings: Option<AutoCompaction>,
     compactions: Counter,
 ) {
     // An import needs all its history until it is finished.
@@ -39,15 +38,18 @@ pub(crate) async fn run(
     {
         return;
     }
+    let for_quota = compact_for_quota(&running, &compactions);
     let retention = match settings {
-        AutoCompaction::Periodic(period) => HistoryRetention::Periodic(period),
-        AutoCompaction::Revision(kept) => HistoryRetention::Revision(kept),
-        AutoCompaction::Quota => return compact_for_quota(&running, quota, &compactions).await,
+        Some(AutoCompaction::Periodic(period)) => HistoryRetention::Periodic(period),
+        Some(AutoCompaction::Revision(kept)) => HistoryRetention::Revision(kept),
+        Some(AutoCompaction::Quota) | None => return for_quota.await,
     };
-    compact_regularly(&running, Compactor::new(retention)).await;
+    tokio::join!(
+        for_quota,
+        compact_regularly(&running, Compactor::new(retention))
+    );
 }
 
-/// Compares the store with the quota after entries were applied. A new leader applies one, too.
 pub(crate) fn quota_compactions(metrics: &Metrics) -> Counter {
     metrics.get(
         "raftery_quota_compactions",
@@ -55,9 +57,15 @@ pub(crate) fn quota_compactions(metrics: &Metrics) -> Counter {
     )
 }
 
-async fn compact_for_quota(running: &RunningMember, quota: Quota, compactions: &Counter) {
+/// Compares the store with the quota after entries were applied. A new leader applies one, too.
+async fn compact_for_quota(running: &RunningMember, compactions: &Counter) {
     let (shared, mut applied) = (&running.shared, running.applied.clone());
     loop {
+        let quota = running.quota();
+        if !quota.compacts {
+            shared.first_prefix_quota().await;
+            continue;
+        }
         applied.mark_unchanged();
         if running.is_leader()
             && !shared.is_importing()

@@ -8,25 +8,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Client;
 use crate::error::RequestError;
-use crate::limits::quota::quota_of;
 use crate::running::RunningMember;
 
 /// The room that a new lease needs in the quota, as in etcd.
 pub(super) const LEASE_BYTES: u64 = 64;
 
 impl Client {
-    /// Returns true if the quota has room for so many more bytes now.
-    pub(super) fn fits_quota(&self, running: &RunningMember, added_bytes: u64) -> bool {
-        quota_of(self.handle().config()).fits(running.shared.logical_bytes(), added_bytes)
-    }
-
     /// Waits for room in the quota as long as a compaction is due, but no longer than for any request.
     pub(super) async fn wait_for_quota(
         &self,
         running: &Arc<RunningMember>,
         added_bytes: u64,
     ) -> Result<(), RequestError> {
-        let quota = quota_of(self.handle().config());
+        let quota = running.quota();
         let deadline = Instant::now() + running.request_timeout;
         let (shared, mut applied) = (&running.shared, running.applied.clone());
         loop {

@@ -15,6 +15,7 @@ use crate::handle::Header;
 use crate::limits::answers::{ReservedMemory, SMALL_ANSWER_BYTES_MAX, UNRESERVED_BYTES_MAX};
 use crate::limits::caller::Caller;
 use crate::memory_gate::AdmittedWrite;
+use crate::prefix_gate::ReservedRoom;
 use crate::request_threads;
 use crate::running::RunningMember;
 
@@ -78,17 +79,27 @@ impl Client {
         running: &Arc<RunningMember>,
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
+        // This check comes first, so that a write to a full prefix never raises the alarm NOSPACE.
+        let mut room = None;
+        if running.shared.has_prefix_quotas() && op.adds() {
+            room = self.admit_to_prefixes(running, &op).await?;
+        }
+        let room = room.as_ref();
         if op.reads_values(true) {
             Box::pin(fetch_values(running, &op)).await?;
         }
         // The quota is checked before the write is proposed, as in etcd. A write that is in the log is
         // always executed.
-        if op.adds() && !self.fits_quota(running, op.added_bytes()) {
+        if op.adds()
+            && !running
+                .quota()
+                .fits(running.shared.logical_bytes(), op.added_bytes())
+        {
             Box::pin(self.wait_for_quota(running, op.added_bytes())).await?;
         }
         let _admitted = admit_to_memory(running, &op).await?;
         if op.returns_several_pairs() {
-            return Box::pin(self.write_with_large_answer(running, op)).await;
+            return Box::pin(self.write_with_large_answer(running, room, op)).await;
         }
         let mut reserved = None;
         if op.returns_pairs() {
@@ -102,7 +113,11 @@ impl Client {
             op,
             answer_bytes_max: None,
         };
-        match running.proposer.replicate_as(&self.login, &command).await? {
+        match running
+            .proposer
+            .replicate_in(room, &self.login, &command)
+            .await?
+        {
             (_, Outcome::Write(result)) => Ok((self.handle().header(), result?, reserved)),
             _ => Err(RequestError::LeaderChanged),
         }
@@ -114,6 +129,7 @@ impl Client {
     async fn write_with_large_answer(
         &self,
         running: &Arc<RunningMember>,
+        room: Option<&Arc<ReservedRoom>>,
         op: WriteOp,
     ) -> Result<(Header, WriteResult, Option<ReservedMemory>), RequestError> {
         let mut expected = reading::answer_bytes(running, &op).await?;
@@ -124,7 +140,11 @@ impl Client {
                 op: op.clone(),
                 answer_bytes_max: Some(bytes),
             };
-            match running.proposer.replicate_as(&self.login, &command).await? {
+            match running
+                .proposer
+                .replicate_in(room, &self.login, &command)
+                .await?
+            {
                 (_, Outcome::Write(Err(StoreError::AnswerTooLarge { .. }))) => {
                     expected = running.answers.next_size(bytes);
                 }

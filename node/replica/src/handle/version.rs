@@ -23,11 +23,11 @@ impl Handle {
     }
 
     /// Fails at once with `if_old` if a member is known to be too old, and later with `if_late`.
-    pub(super) async fn wait_for_version(
+    pub(super) async fn wait_for_version<E: Into<RequestError>>(
         &self,
         version: ClusterVersion,
-        if_old: ImportError,
-        if_late: ImportError,
+        if_old: E,
+        if_late: E,
     ) -> Result<(), RequestError> {
         let members = self.running()?.shared.members();
         let give_up_at = Instant::now() + VERSION_WAIT_MAX;

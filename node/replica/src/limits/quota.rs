@@ -3,10 +3,26 @@
 use raftery_config::{AutoCompaction, NodeConfig};
 use raftery_state::Quota;
 
-pub(crate) fn quota_of(config: &NodeConfig) -> Quota {
-    Quota {
-        bytes: config.quota_backend_bytes,
-        request_bytes_max: config.max_request_bytes as u64,
-        compacts: config.auto_compaction == Some(AutoCompaction::Quota),
+/// The settings of the quota. Whether it compacts can depend on the replicated state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QuotaSettings {
+    of_mode: Quota,
+    compacts: Option<bool>,
+}
+
+impl QuotaSettings {
+    pub(crate) fn of(config: &NodeConfig) -> Self {
+        Self {
+            of_mode: Quota {
+                bytes: config.quota_backend_bytes,
+                request_bytes_max: config.max_request_bytes as u64,
+                compacts: config.auto_compaction == Some(AutoCompaction::Quota),
+            },
+            compacts: config.auto_compaction_at_quota,
+        }
+    }
+
+    pub(crate) fn quota(self, has_rules: bool) -> Quota {
+        self.of_mode.beside_retention(self.compacts, has_rules)
     }
 }

@@ -14,6 +14,7 @@ use crate::clock;
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
 use crate::metrics::{Counter, Gauge, Metrics};
+use crate::prefix_gate::ReservedRoom;
 use crate::requests::{ClientRequest, Reply};
 use crate::shared_status::SharedStatus;
 
@@ -84,12 +85,23 @@ impl Proposer {
         login: &Login,
         command: &Command,
     ) -> Result<(LogIndex, Outcome), RequestError> {
+        self.replicate_in(None, login, command).await
+    }
+
+    /// Like [`Proposer::replicate_as`]. The `room` stays reserved while the command is in flight, even if the
+    /// caller leaves or times out.
+    pub(crate) async fn replicate_in(
+        &self,
+        room: Option<&Arc<ReservedRoom>>,
+        login: &Login,
+        command: &Command,
+    ) -> Result<(LogIndex, Outcome), RequestError> {
         let began = clock::now();
         let first_term = self.shared.term();
         loop {
             let login =
                 (self.shared.is_auth_enabled() && command.need().is_some()).then_some(login);
-            match self.attempt(login, command, began, first_term).await {
+            match self.attempt(room, login, command, began, first_term).await {
                 Err(RequestError::NotLeader { .. }) if self.may_forward(command) => {}
                 Ok((_, Outcome::Refused(alarm))) => return Err(alarm.into()),
                 // Authentication was turned on while the command was under way.
@@ -111,6 +123,7 @@ impl Proposer {
     /// was no leader, or the next leader didn't have the entry.
     async fn attempt(
         &self,
+        room: Option<&Arc<ReservedRoom>>,
         login: Option<&Login>,
         command: &Command,
         began: Instant,
@@ -130,7 +143,7 @@ impl Proposer {
             request,
             may_forward: self.may_forward(command),
             caller: Caller::current().number(),
-            client,
+            client: client.holding(room.cloned()),
         });
         let _pending = self.metrics.count_pending();
         let stopped = |_| RequestError::Stopped;

@@ -35,6 +35,21 @@ impl SharedStatus {
         &self.auth
     }
 
+    pub(crate) fn set_has_prefix_quotas(&self, has_rules: bool) {
+        if !self.has_prefix_quotas.swap(has_rules, Ordering::Relaxed) && has_rules {
+            self.first_prefix_quota.notify_one();
+        }
+    }
+
+    pub(crate) fn has_prefix_quotas(&self) -> bool {
+        self.has_prefix_quotas.load(Ordering::Relaxed)
+    }
+
+    /// Completes once for each time that a cluster without quotas by prefix gets one. Only one task may wait.
+    pub(crate) async fn first_prefix_quota(&self) {
+        self.first_prefix_quota.notified().await;
+    }
+
     pub(crate) fn set_importing(&self, is_importing: bool) {
         self.is_importing.store(is_importing, Ordering::Relaxed);
     }

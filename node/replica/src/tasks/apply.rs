@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raftery_driver::{AppliedChanges, Committed, SpaceUser, Waiter};
 use raftery_raft::LogIndex;
 use raftery_state::command::Outcome;
-use raftery_state::{Alarms, ApplyOptions, ClusterState, StateError};
+use raftery_state::{Alarms, ApplyOptions, ClusterState, QuotaRules, StateError};
 use raftery_store::WriteLock;
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
@@ -381,8 +381,20 @@ impl ApplyTask {
             alarms,
             leases,
             origin,
+            quota_rules,
             ..
         } = &state.cluster;
+        // Only clones have the same address, so this avoids comparing the rules after each entry.
+        if quota_rules.as_ptr() != reported.quota_rules.as_ptr() {
+            if *quota_rules != reported.quota_rules {
+                info!(
+                    rules = quota_rules.len(),
+                    "the quotas by prefix have changed"
+                );
+            }
+            reported.quota_rules.clone_from(quota_rules);
+            self.shared.set_has_prefix_quotas(!quota_rules.is_empty());
+        }
         self.shared.set_auth(&state.cluster.auth);
         self.shared.set_live_bytes(state.store.live_bytes());
         self.shared.memory.publish(state);
@@ -445,6 +457,7 @@ struct AppliedChunk {
 struct ReportedValues {
     changes: AppliedChanges,
     alarms: Alarms,
+    quota_rules: QuotaRules,
     ended_lineages: Vec<u64>,
     /// Whether the disk was full.
     is_full: bool,

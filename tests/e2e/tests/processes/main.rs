@@ -47,6 +47,7 @@ mod non_voters;
 mod overrides;
 mod peers;
 mod power_loss;
+mod prefix_quotas;
 mod quota;
 mod range_stream;
 mod releases;

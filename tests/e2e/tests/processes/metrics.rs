@@ -1,11 +1,16 @@
 //! docs/reference/metrics.md must list exactly the metrics that the programs have.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use raftery_e2e::bare::{Cluster, LOOPBACK};
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{environment, http};
+use raftery_e2e::{environment, http, wait};
+use raftery_proto::admin::ConfigureRequest;
+use raftery_proto::quotas::{Rule, Rules};
 
 const PAGE: &str = "docs/reference/metrics.md";
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns name and type of each metric in the tables of a section of the page.
 fn documented(section: &str) -> Result<Vec<(String, String)>> {
@@ -34,9 +39,24 @@ fn assert_same(documented: &[String], actual: &[String]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_manual_lists_exactly_the_metrics_of_a_node() -> Outcome {
     // The metrics of certificates appear only with TLS. Those of the export need no MongoDB.
-    // Others need a peer, or a client.
+    // Others need a peer, a client or a quota.
     let mut cluster = Cluster::with_tls(2)?;
     cluster.start().await?;
+    let rules = vec![Rule {
+        name: "any".to_owned(),
+        prefix: "/".into(),
+        keys_max: Some(1),
+        ..Rule::default()
+    }];
+    let request = ConfigureRequest {
+        cluster_config: None,
+        prefix_quotas: Some(Rules { rules }),
+    };
+    wait::until("the leader accepts a quota", TIMEOUT, async || {
+        let leader = cluster.nodes[cluster.leader(TIMEOUT).await?.0].admin()?;
+        Ok(leader.client().configure(request.clone()).await?)
+    })
+    .await?;
     cluster.nodes[0]
         .client()
         .await?
