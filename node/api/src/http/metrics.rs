@@ -105,7 +105,9 @@ async fn read_prefix_quotas(page: &Metrics, handle: &Handle) {
     for usage in handle.prefix_quotas(1).await.unwrap_or_default() {
         let (rule, labels) = (&usage.rule, [("rule", &*usage.rule.name)]);
         let fill: FloatGauge = page.labelled("raftery_prefix_quota_fill_ratio", "The used fraction of a quota in its fullest prefix, by bytes or keys", &labels);
-        fill.set(usage.prefixes.first().map_or(0.0, |(_, used)| rule.fill_ratio(*used)));
+        // An empty prefix that a limit of 0 blocks must not fire an alert.
+        let fullest = usage.prefixes.first().filter(|(_, used)| used.keys > 0);
+        fill.set(fullest.map_or(0.0, |(_, used)| rule.fill_ratio(*used)));
         let refusals: Counter = page.labelled("raftery_prefix_quota_refusals", "Number of writes that this member has refused because of a quota by prefix", &labels);
         refusals.inc_by(handle.prefix_quota_refusals(&rule.name));
     }

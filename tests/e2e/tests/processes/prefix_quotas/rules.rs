@@ -5,10 +5,10 @@ use std::fmt::Debug;
 use anyhow::{Context, Result};
 use etcd_client::Permission;
 use futures::future::try_join_all;
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, found};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
-use raftery_proto::admin::ConfigureRequest;
+use raftery_proto::admin::{ConfigureRequest, OpenRequest};
 use raftery_proto::etcdserverpb::AuthenticateRequest;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::insight::RequestsRequest;
@@ -204,7 +204,8 @@ async fn rules_wait_until_the_last_member_is_upgraded() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_operator_changes_a_managed_clusters_rules() -> Outcome {
     let mut cluster = Cluster::new(1)?;
-    cluster.start_managed().await?;
+    cluster.start_blank()?;
+    found(&cluster.nodes).await?;
     let node = &cluster.nodes[0];
     let (admin, mut client) = (node.admin()?, node.client().await?);
     let configure = async |rules| {
@@ -216,6 +217,7 @@ async fn only_the_operator_changes_a_managed_clusters_rules() -> Outcome {
     };
     let set = async || Ok(configure(vec![tenants(None, Some(1))]).await?);
     wait::until("the rule is accepted", TIMEOUT, set).await?;
+    admin.client().open(OpenRequest {}).await?;
     let twice = vec![rule("twice", "/a/"), rule("twice", "/b/")];
     assert_fails(configure(twice).await, Code::InvalidArgument, "twice");
     assert_fails(
