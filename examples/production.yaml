@@ -34,6 +34,8 @@ spec:
   options:
     # Watches can resume from a revision of the last hour.
     autoCompaction: 1h
+    # If that hour would fill the quota, the cluster keeps less history instead of rejecting writes.
+    autoCompactionAtQuota: true
   backup:
     url: s3://example-backups/production
     env:

@@ -17,6 +17,7 @@ mod login;
 mod member;
 mod moving;
 mod node;
+mod quota;
 mod status;
 mod subject;
 mod time;
@@ -49,6 +50,7 @@ pub(crate) use self::login::LoginArgs;
 pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
+pub(crate) use self::quota::{QuotaCommand, QuotaSetArgs};
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{
@@ -191,6 +193,19 @@ Examples:
   raftery member add node-3 --peer-urls https://node-3:2380"
     )]
     Member(Box<MemberCommand>),
+    /// Limits the size and the number of keys below a prefix.
+    ///
+    /// The operator manages the quotas of a RaftCluster, so only `list` works there. Change
+    /// spec.quotas instead.
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  raftery quota set shop --prefix /shop/ --size 500Mi
+  raftery quota list
+  raftery quota delete shop"
+    )]
+    Quota(Box<QuotaCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
     /// Recovers a RaftCluster from quorum loss, using one surviving member. This can lose writes.

@@ -1,4 +1,5 @@
 //! `raftery get`, `put`, `del`, `watch`, `compact` and `member`, which print what etcdctl prints.
+//! `raftery quota` connects in the same way.
 //!
 //! ```text
 //! this file, watch, member ──> client ──> endpoints, or the pods of a named RaftCluster
@@ -11,6 +12,7 @@ mod failure;
 mod json;
 pub(crate) mod member;
 mod printer;
+pub(crate) mod quota;
 mod watch;
 
 use std::io::{self, IsTerminal, Read, Write};

@@ -89,6 +89,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
         Command::Kv(command) => kv::run(&command, program).await.map(|()| true),
         Command::Member(command) => kv::member::run(&command, program).await.map(|()| true),
+        Command::Quota(command) => kv::quota::run(&command, program).await.map(|()| true),
         Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,

@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource, ResourceExt};
 use raftery_plan::certificates::{ClientSecret, Holder};
+use raftery_plan::quotas::Level;
 use raftery_plan::{ClusterView, Step, format_bytes};
 use serde_json::json;
 use tracing::warn;
@@ -103,7 +104,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         let note = format!(
             "the data had nearly reached the quota, or took half of the memory limit, so the leader \
              compacted the history before revision {revision}. To choose how much history is kept, set \
-             spec.options.autoCompaction"
+             spec.options.autoCompaction and autoCompactionAtQuota"
         );
         events.push(normal("HistoryCompacted", &note));
     }
@@ -158,10 +159,50 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
             events.push(warning("MemberQuarantined", &note));
         }
     }
+    let unapplied = newly("QuotasApplied", "False").filter(|it| it.reason != "Pending");
+    events.extend(unapplied.map(|it| warning(&it.reason, &it.message)));
+    events.extend(of_quota_levels(previous, next));
     events.extend(of_growth(previous, next));
     events.extend(of_shedding(previous, next));
     events.extend(of_spread(previous, next));
     events
+}
+
+/// Reports the rules whose level has risen, even if another rule was full already.
+fn of_quota_levels(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {
+    let [old, new] = [previous, next].map(|it| it.quotas.clone().unwrap_or_default());
+    let event = |mut rules: Vec<String>, level, reason, threshold| {
+        rules.retain(|rule| old.level(rule) < level);
+        let note = format!(
+            "a prefix has reached {threshold} in these rules: {}",
+            rules.join(", ")
+        );
+        (!rules.is_empty()).then(|| warning(reason, &note))
+    };
+    let nearly_full = event(
+        new.nearly_full,
+        Level::NearlyFull,
+        "PrefixNearlyFull",
+        "80 % of its quota",
+    );
+    let full = event(new.full, Level::Full, "PrefixFull", "its quota");
+    nearly_full.into_iter().chain(full).collect()
+}
+
+/// Returns reason and note of a warning for each setting about quotas that does not protect the cluster.
+pub(crate) fn of_quota_settings(
+    desired: &DesiredCluster,
+    snapshot: &Snapshot,
+    view: &ClusterView<'_>,
+) -> Vec<(&'static str, String)> {
+    let sum = snapshot.quotas_overcommitment(view);
+    let mut warnings = Vec::from_iter(sum.map(|note| ("QuotasOvercommitted", note)));
+    let has_only_old_members = view.leader.is_some() && snapshot.quotas.is_empty();
+    if has_only_old_members && desired.spec.options.auto_compaction_at_quota.is_some() {
+        let note = "spec.options.autoCompactionAtQuota has no effect until the members run 0.11.0 or later";
+        warnings.push(("OptionIgnored", note.to_owned()));
+    }
+    warnings
 }
 
 fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {

@@ -10,6 +10,7 @@ mod mongodb;
 mod monitoring;
 mod pass;
 mod prepare;
+mod quotas;
 mod restore;
 mod rollout;
 mod slots;
@@ -39,6 +40,8 @@ mod mongodb_test;
 mod monitoring_test;
 #[cfg(test)]
 mod ownership_test;
+#[cfg(test)]
+mod quotas_test;
 #[cfg(test)]
 mod recovery_test;
 #[cfg(test)]

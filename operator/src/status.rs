@@ -17,6 +17,7 @@ mod members_spread;
 mod peers_identified;
 mod problem;
 mod quorum_healthy;
+mod quotas;
 mod ready;
 mod reconciling;
 mod recovery;
@@ -39,7 +40,9 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::PlanState;
 
-use crate::api::{Handled, MemberRole, MemberStatus, OperatorNotes, RaftClusterStatus};
+use crate::api::{
+    Handled, MemberRole, MemberStatus, OperatorNotes, QuotasStatus, RaftClusterStatus,
+};
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::merge_conditions;
 
@@ -86,6 +89,7 @@ pub(crate) fn compute_status(
     let recovery = recovery::recovery(view, goal);
     let auth = users_ready::auth(inputs, previous.auth.as_ref());
     let is_auth_enabled = auth.as_ref().is_some_and(|auth| auth.enabled);
+    let quotas = quotas::levels(inputs, previous.quotas.as_ref());
     let mut status = RaftClusterStatus {
         auth,
         lineage: leader
@@ -140,11 +144,12 @@ pub(crate) fn compute_status(
         },
         conditions: merge_conditions(
             &previous.conditions,
-            condition_values(inputs, &voters, is_auth_enabled),
+            condition_values(inputs, &voters, is_auth_enabled, quotas.as_ref()),
             goal.generation,
             now,
         ),
         members,
+        quotas,
         operator,
         ..RaftClusterStatus::default()
     };
@@ -233,6 +238,7 @@ fn condition_values(
     inputs: &StatusInputs<'_>,
     voters: &[&MemberStatus],
     is_auth_enabled: bool,
+    quota_levels: Option<&QuotasStatus>,
 ) -> Vec<(&'static str, ConditionValue)> {
     let (mut ready, stalled) = (ready::condition(inputs), stalled::condition(inputs));
     let is_stalled = stalled.is_true == Some(true);
@@ -259,6 +265,8 @@ fn condition_values(
     ];
     values.extend(members_spread::zones(inputs).map(|value| ("ZonesSpread", value)));
     values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
+    values.extend(quotas::applied(inputs).map(|value| ("QuotasApplied", value)));
+    values.extend(quota_levels.map(|levels| ("QuotasFit", quotas::fit(inputs, levels))));
     values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
     let after_disaster = disaster_recovery::condition(inputs.desired);

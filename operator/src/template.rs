@@ -55,7 +55,7 @@ impl Inputs {
     /// Checks that nodes of this version know all options. They refuse to start with another one.
     pub(crate) fn check_version(&self) -> Result<(), InvalidSpec> {
         // Neither pattern has `..`, so a new field doesn't compile until it is in the table below. A field that is
-        // ignored here is known to all versions, or never reaches a node's options.
+        // ignored here is known to all versions, or never reaches a node's flags or file.
         let Self {
             version,
             options,
@@ -90,6 +90,7 @@ impl Inputs {
             adaptive_timers: _,
             log_level: _,
             auto_compaction: _,
+            auto_compaction_at_quota: _,
             max_request_bytes: _,
             max_response_bytes: _,
             max_txn_ops: _,

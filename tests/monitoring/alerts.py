@@ -17,6 +17,8 @@ FILES = sorted((ROOT / "charts/raftery/files/monitoring").glob("*.yaml"))
 RULES = {text.split()[0]: text for path in FILES for text in path.read_text().split("- alert: ")[1:]}
 MEMBERS = "demo-0", "demo-1", "demo-2"
 PENALTIES = 'raftery_verdicts_total kind="penalty"'
+PREFIX_FILL = 'raftery_prefix_quota_fill_ratio rule="tenants"'
+PREFIX_REFUSALS = 'raftery_prefix_quota_refusals_total rule="tenants"'
 
 # The alerts of releases up to 0.10.0 link to these sections. tests/manual/links.py checks that they exist.
 #   docs/guides/backup.md#choose-after-a-fork
@@ -63,6 +65,8 @@ MEMBER = {
     "raftery_shedding_delay_seconds": 0,
     "etcd_server_quota_backend_bytes": 1000,
     "raftery_store_live_bytes": 300,
+    PREFIX_FILL: 0.79,
+    PREFIX_REFUSALS: 3,
     "raftery_stored_memory_bytes": 710,
     "raftery_stored_memory_live_bytes": 300,
     "raftery_stored_memory_max_bytes": 1000,
@@ -159,6 +163,10 @@ FAULTS = [
     ("RafteryScoreLow", 16, {"demo-1": {"raftery_score": -500}}),
     ("RafteryQuotaNearlyFull", 11, everywhere({"raftery_store_live_bytes": 760})),
     ("RafteryQuotaNearlyFull", 11, everywhere({"etcd_mvcc_db_total_size_in_bytes": 960})),
+    ("RafteryPrefixQuotaNearlyFull", 6, everywhere({PREFIX_FILL: 0.8})),
+    ("RafteryPrefixQuotaFull", 10, everywhere({PREFIX_FILL: 1})),
+    ("RafteryPrefixQuotaFull", 10, everywhere({PREFIX_FILL: 0.97})
+     | {"demo-1": {PREFIX_FILL: 0.97, PREFIX_REFUSALS: lambda minute: minute}}),
     ("RafteryVolumeNearlyFull", 6, {"demo-1": {"raftery_volume_free_bytes": 190}}),
     ("RafteryVolumeNearlyFull", 6, {"demo-1": DISK_FULL}),
     ("RafteryVolumeNearlyFull", 6, {"demo-1": NO_SPACE | {"raftery_volume_free_bytes": 0}}),

@@ -148,6 +148,8 @@ class Cluster:
         for name in MEMBERS:
             self.start(name)
         wait_for("the first write", lambda: self.etcdctl("put", "first", "1").returncode == 0)
+        quota = "raftery", "quota", "set", "keys", "--prefix=key", "--keys=1000", f"--endpoints={self.endpoints}", *TLS
+        wait_for("a quota", lambda: machine.attempt(*quota).returncode == 0)
         self.backup = machine.address()
         variables = {"ETCDCTL_CACERT": "ca.crt", "ETCDCTL_CERT": "client.crt", "ETCDCTL_KEY": "client.key"}
         machine.start(

@@ -3,7 +3,7 @@
 const GROUPS: [(&str, &str); 5] = [
     (
         "Commands for keys and members, with the flags of etcdctl:",
-        "get put del watch compact member",
+        "get put del watch compact member quota",
     ),
     (
         "Commands for any cluster, through endpoints or as a RaftCluster:",

@@ -198,6 +198,8 @@ fn runbook(condition: &Condition) -> Option<&'static str> {
         "Writable" => Some("RafteryNotWritable"),
         _ if condition.reason == "MemoryNearlyFull" => Some("RafteryMemoryNearlyFull"),
         "StorageFits" => Some("RafteryStorageCannotGrow"),
+        _ if condition.reason == "PrefixFull" => Some("RafteryPrefixQuotaFull"),
+        _ if condition.reason == "PrefixNearlyFull" => Some("RafteryPrefixQuotaNearlyFull"),
         _ if matches!(&*condition.reason, "SharedNode" | "SharedZone") => Some("RafteryPoorSpread"),
         "LedgerExported" => Some("RafteryLedgerNotExported"),
         _ => None,

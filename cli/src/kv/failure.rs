@@ -2,6 +2,7 @@
 
 use anyhow::{Error, anyhow};
 use raftery_client::{Advice, describe};
+use raftery_proto::QUOTA_TRAILER;
 use tonic::{Code, Status};
 
 pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.replicas of the RaftCluster. \
@@ -92,6 +93,13 @@ pub(super) fn is_transient(status: &Status) -> bool {
 
 /// Returns the error of a request that has had no effect.
 pub(super) fn explain(what: &str, status: &Status) -> Error {
+    if let Some(Ok(rule)) = status.metadata().get(QUOTA_TRAILER).map(|it| it.to_str()) {
+        return anyhow!(
+            "cannot {what}: {}\nThe write exceeds the quota of its prefix, which the rule {rule} sets. Check it with \
+             `raftery quota list`. Then delete keys below that prefix, or raise the limit.",
+            describe(status)
+        );
+    }
     with_advice(what, &describe(status))
 }
 

@@ -12,6 +12,7 @@ mod member;
 mod mock;
 mod port_forward;
 mod proxy;
+mod quota;
 mod recover;
 mod report;
 mod restore;

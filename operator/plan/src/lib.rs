@@ -32,6 +32,7 @@ mod observed;
 mod placement;
 mod plan;
 mod quarantine;
+pub mod quotas;
 mod recovery;
 mod refresh;
 mod replace;

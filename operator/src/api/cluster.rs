@@ -20,6 +20,7 @@ use super::network::NetworkSpec;
 use super::options::OptionsSpec;
 use super::patterns::{IMAGE, VERSION};
 use super::pod_template::PodTemplate;
+use super::quotas::{QuotaSpec, RULES_MAX, distinct_prefixes};
 use super::scoring::ScoringSpec;
 use super::status::RaftClusterStatus;
 use super::storage::StorageSpec;
@@ -169,6 +170,12 @@ pub(crate) struct RaftClusterSpec {
     /// The volume of each member.
     #[serde(default)]
     pub(crate) storage: StorageSpec,
+    /// Limits on the size and the number of keys below a prefix. All matching rules apply, and only
+    /// writes to a full prefix are refused. Needs version 0.11 or later, and restarts no pod.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = RULES_MAX), extend("x-kubernetes-validations" = distinct_prefixes()))]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub(crate) quotas: Vec<QuotaSpec>,
     /// CPU and memory of each member. Default: the defaults of a LimitRange in the namespace, or
     /// else requests of 50m and 128Mi and no limits, because all members hold the same data and
     /// would reach a limit together. A change restarts the pods one at a time.

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{LimitRangeItem, LocalObjectReference};
 use kube::ResourceExt;
-use raftery_plan::{FailSlowVeto, Spec};
+use raftery_plan::{FailSlowVeto, Spec, quotas};
 
 use super::auth::UserSpec;
 use super::clients::ClientAccess;
@@ -13,6 +13,7 @@ use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
 use super::levers::{Levers, RESTORE_ANNOTATION};
 use super::monitoring::MonitoringDefaults;
+use super::quotas::parse_quotas;
 use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
@@ -38,6 +39,8 @@ pub(crate) struct DesiredCluster {
     /// What the planner needs. Its template is empty at first, because it depends on what runs.
     pub(crate) goal: Spec,
     pub(crate) tls: DesiredTls,
+    /// Invalid rules do not make the whole spec invalid, because that would stop healing.
+    pub(crate) quotas: Result<Vec<quotas::Rule>, InvalidSpec>,
     /// The annotation `raftery.dev/restart`.
     pub(crate) restart: Option<String>,
     /// The annotation `raftery.dev/take-over` has the UID of this RaftCluster.
@@ -145,6 +148,7 @@ impl DesiredCluster {
                 == Some(&goal.generation.to_string()),
             goal,
             tls: spec.tls.parse(levers.rotate_ca)?,
+            quotas: parse_quotas(&spec.quotas),
             restart: levers.restart,
             take_over: levers.take_over,
             warnings: levers.warnings,

@@ -50,6 +50,11 @@ pub(crate) struct OptionsSpec {
     /// the history when the quota is nearly reached; earlier versions never compact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction: Option<AutoCompaction>,
+    /// Whether the leader also compacts when the quota or the memory limit is nearly reached, even
+    /// history that autoCompaction would keep. Default: true with spec.quotas or without
+    /// autoCompaction. Members older than 0.11 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) auto_compaction_at_quota: Option<bool>,
     /// Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_request_bytes: Option<Size<KIB, { 10 * MIB }>>,
@@ -108,6 +113,11 @@ pub(crate) struct OptionsSpec {
 }
 
 impl OptionsSpec {
+    /// Returns whether the history, and not only the current keys, should fit into the quota.
+    pub(crate) fn keeps_history(&self) -> bool {
+        self.auto_compaction.is_some() || self.auto_compaction_at_quota == Some(false)
+    }
+
     pub(super) fn validate(&self, storage: &StorageSpec) -> Result<(), InvalidSpec> {
         if let Some(segment) = &self.segment_bytes {
             let field = "spec.options.segmentBytes";

@@ -18,6 +18,8 @@ pub(super) const SECRET_KEY: &str = "^[-._a-zA-Z0-9]+$";
 pub(super) const USER_NAME: &str =
     r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
 pub(super) const KEY_PREFIX: &str = "(^|[^*])$";
+pub(super) const QUOTA_PREFIX: &str = "[^*]$";
+pub(super) const DNS_LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
 pub(super) const BACKUP_URL: &str =
     r"^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$";
 pub(super) const BACKUP_HISTORY: &str = "^[0-9]{4,9}-[0-9a-f]{16}$";
@@ -53,6 +55,12 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
              digits, joined by '-' or '.'"
         }
         KEY_PREFIX => "a prefix such as /shop/, without a final '*'; \"\" stands for all keys",
+        QUOTA_PREFIX => {
+            "a prefix such as /shop/, not empty and without a final '*'; each: true gives each child a quota"
+        }
+        DNS_LABEL => {
+            "a name of lower-case letters, digits and '-' that begins and ends with a letter or digit"
+        }
         BACKUP_URL => {
             "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
              file:///backup/DIRECTORY, without credentials or spaces. The address of a server \

@@ -13,6 +13,7 @@ use super::defaults::ClusterDefaults;
 use super::lenient;
 use super::member::{MemberStatus, SwapStatus};
 use super::notes::OperatorNotes;
+use super::quotas::QuotasStatus;
 use super::recovery::RecoveryStatus;
 use super::restore::RestoreStatus;
 use super::rollout::RolloutStatus;
@@ -103,6 +104,9 @@ pub(crate) struct RaftClusterStatus {
     /// State of authentication. Absent while it is off and there is no spec.auth.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthStatus>,
+    /// The rules of spec.quotas that are full or nearly full. Absent while no rule is in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quotas: Option<QuotasStatus>,
     /// The database size, the quota and the free disk space. Absent if the members are older than
     /// 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,6 +143,7 @@ pub(crate) struct RaftClusterStatus {
     /// if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
     /// during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
     /// raftery.dev/restore; ZonesSpread with three or more zones;
+    /// QuotasApplied and QuotasFit with spec.quotas;
     /// MonitoringReady with monitoring; NodeLost while a pod cannot terminate
     /// because its Kubernetes node is not ready.
     #[serde(default, deserialize_with = "lenient::items")]

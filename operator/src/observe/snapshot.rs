@@ -7,7 +7,10 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::certificates::{self, Contact};
-use raftery_plan::{ClusterView, Container, Notes, Observed, Ordinal, StatefulSet, WaitingFor};
+use raftery_plan::{
+    ClusterView, Container, Notes, Observed, Ordinal, Plan, StatefulSet, WaitingFor, format_bytes,
+    quotas,
+};
 use raftery_proto::admin::TlsStatus;
 
 use super::certificates::{observed_ports, server_certificate_expiry};
@@ -31,6 +34,8 @@ pub(crate) struct Snapshot {
     pub(crate) credentials: Arc<Credentials>,
     /// What the nodes report about their ports, by ordinal.
     pub(crate) tls: BTreeMap<u32, TlsStatus>,
+    /// The reports of the nodes that support quotas by prefix, by ordinal.
+    pub(crate) quotas: BTreeMap<u32, quotas::Report>,
 }
 
 impl Snapshot {
@@ -102,6 +107,33 @@ impl Snapshot {
             notes.clone(),
             Timestamp::now(),
         )
+    }
+
+    pub(crate) fn leaders_quotas(&self, view: &ClusterView<'_>) -> Option<&quotas::Report> {
+        self.quotas.get(&view.leader?.ordinal)
+    }
+
+    /// `main` is the plan for the membership.
+    pub(crate) fn plan_quotas(
+        &self,
+        desired: &DesiredCluster,
+        view: &ClusterView<'_>,
+        main: &Plan,
+    ) -> quotas::Plan {
+        let wanted = desired.quotas.as_deref().ok();
+        quotas::plan(view, main, wanted, self.leaders_quotas(view))
+    }
+
+    /// Returns a warning if the prefixes together can fill the cluster.
+    pub(crate) fn quotas_overcommitment(&self, view: &ClusterView<'_>) -> Option<String> {
+        let quota_bytes = view.leader?.identity.space?.quota_bytes;
+        self.leaders_quotas(view)?.overcommits(quota_bytes).then(|| {
+            format!(
+                "the sizes in spec.quotas add up to more than 80 % of the cluster's quota of {}, so the \
+                 prefixes together can stop all writes. Lower the sizes, or raise spec.storage.quota",
+                format_bytes(quota_bytes)
+            )
+        })
     }
 
     /// Returns the way of access that each pod serves.
@@ -186,9 +218,10 @@ impl Snapshot {
                 .map(|ordinal| self.observe_ordinal(objects, desired, *ordinal)),
         )
         .await?;
-        for (ordinal, (seen, tls)) in ordinals.into_iter().zip(seen) {
+        for (ordinal, (seen, tls, quotas)) in ordinals.into_iter().zip(seen) {
             self.observed.ordinals.insert(ordinal, seen);
             self.tls.extend(tls.map(|tls| (ordinal, tls)));
+            self.quotas.extend(quotas.map(|report| (ordinal, report)));
         }
         Ok(())
     }
@@ -198,20 +231,21 @@ impl Snapshot {
         objects: Objects<'_>,
         desired: &DesiredCluster,
         ordinal: u32,
-    ) -> Result<(Ordinal, Option<TlsStatus>), Error> {
+    ) -> Result<(Ordinal, Option<TlsStatus>, Option<quotas::Report>), Error> {
         let claim = self.children.claims.get(&ordinal).map(AsRef::as_ref);
         let mut seen = Ordinal {
             claim: claim.map(observed_claim),
             ..Ordinal::default()
         };
         let Some(object) = self.children.pods.get(&ordinal) else {
-            return Ok((seen, None));
+            return Ok((seen, None, None));
         };
         let mut pod = observed_pod(object);
-        let mut tls = None;
+        let (mut tls, mut quotas) = (None, None);
         match self.credentials.node_client.status(object).await {
             Ok(mut answer) => {
                 tls = answer.tls.take();
+                quotas = answer.prefix_quotas.take().map(super::quotas::from_wire);
                 seen.can_reset = answer.can_reset;
                 seen.certificate_expires = tls.as_ref().and_then(server_certificate_expiry);
                 seen.node =
@@ -224,7 +258,7 @@ impl Snapshot {
             seen.machine = Box::pin(diagnose(objects, object, volume, &mut pod.container)).await?;
         }
         seen.pod = Some(pod);
-        Ok((seen, tls))
+        Ok((seen, tls, quotas))
     }
 }
 

@@ -33,14 +33,16 @@ impl Pass<'_> {
         let set = observed.statefulset.as_ref();
         // Rendering the objects only to find them unchanged would be most of the work when idle.
         let declares = self.is_declaration_due(&prepared.users);
-        let is_news = plan.step.is_some() || declares || plan.notes != self.status.notes();
+        let sets_quotas = self.check_quotas(prepared, &view);
+        let configures = declares || sets_quotas;
+        let is_news = plan.step.is_some() || configures || plan.notes != self.status.notes();
         if is_news && !self.memory.answers.confirm() {
             return Ok(Duration::ZERO);
         }
         let workload = plan
             .workload
             .as_ref()
-            .filter(|_| declares || !self.memory.is_settled(plan));
+            .filter(|_| configures || !self.memory.is_settled(plan));
         let Some(workload) = workload else {
             self.memory.step_failure = None;
             self.memory.upkeep_failure = None;
@@ -57,7 +59,7 @@ impl Pass<'_> {
             set.replicas != workload.replicas || set.template != workload.template
         });
         let changes_service = observed.fence != plan.notes.fence || prepared.desired.is_restoring();
-        let needs_proof = plan.step.is_some() || changes_pods || changes_service || declares;
+        let needs_proof = plan.step.is_some() || changes_pods || changes_service || configures;
         self.store_plan(prepared, &view, needs_proof).await?;
         // The first pods should find their DNS names and their Secrets. Later, the step
         // comes first, because its plan gets older with each request.
@@ -71,6 +73,9 @@ impl Pass<'_> {
             is_taken |= self
                 .keep_users(desired, snapshot, &view, &prepared.users)
                 .await;
+        }
+        if sets_quotas {
+            is_taken |= self.keep_quotas(prepared, &view).await;
         }
         if set.is_some() {
             is_taken |= self.certify(prepared).await;
@@ -106,6 +111,11 @@ impl Pass<'_> {
         self.events.extend(slowness.into_iter().chain(restore));
         let mut warnings = events::of_requests(&prepared.desired, view);
         warnings.extend(events::of_adoption(&prepared.desired, &prepared.snapshot));
+        warnings.extend(events::of_quota_settings(
+            &prepared.desired,
+            &prepared.snapshot,
+            view,
+        ));
         warnings.extend(events::of_secrets(
             &prepared.snapshot,
             &prepared.users.passwords,
@@ -274,10 +284,13 @@ impl Pass<'_> {
             || prepared.desired.is_restoring()
             || (self.status.condition(BACKUP_CURRENT))
                 .is_some_and(|it| it.status != "True" && it.reason != "OldMembers");
+        let awaits_quotas =
+            (self.status.condition("QuotasApplied")).is_some_and(|it| it.reason == "Pending");
         let is_done = plan.state == PlanState::Steady && plan.is_rolled_out;
         let is_steady = (is_done || plan.only_awaits_slot())
             && !is_importing
             && !awaits_backup
+            && !awaits_quotas
             && !has_failure
             && !prepared.users.is_pending()
             && !lacks_uri

@@ -13,7 +13,7 @@ use tracing::warn;
 use crate::act::Applied;
 use crate::error::Error;
 use crate::kubernetes::{Answers, Pace};
-use crate::observe::{BackupSilence, Credentials, LiveBytes, Secrets};
+use crate::observe::{BackupSilence, Credentials, LiveBytes, QuotaRefusals, Secrets};
 use crate::status::{ConditionValue, Failure, Problem};
 use crate::template::fingerprint;
 
@@ -64,6 +64,7 @@ pub(super) struct Memory {
     pub(super) secrets: Secrets,
     pub(super) answers: Answers,
     pub(super) live_bytes: LiveBytes,
+    pub(super) quota_refusals: QuotaRefusals,
     /// The cordoned Kubernetes nodes, if the members should leave them.
     pub(super) cordoned: BTreeSet<String>,
     pub(super) credentials: Arc<Credentials>,
@@ -87,6 +88,7 @@ pub(super) struct Memory {
     pub(super) step_failure: Option<Failure>,
     pub(super) upkeep_failure: Option<Failure>,
     pub(super) users_failure: Option<Failure>,
+    pub(super) quotas_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
     mongodb_plan: mongodb::Plan,
     pub(super) backup_failure: Option<Failure>,
@@ -145,6 +147,7 @@ impl Memory {
             self.limit_ranges_read = None;
             self.upkeep_failure = None;
             self.users_failure = None;
+            self.quotas_failure = None;
             self.mongodb_failure = None;
             self.backup_failure = None;
         }
@@ -182,6 +185,7 @@ impl Memory {
             .iter()
             .chain(&self.upkeep_failure)
             .chain(&self.users_failure)
+            .chain(&self.quotas_failure)
             .chain(self.certificate_failures.values().flatten())
     }
 

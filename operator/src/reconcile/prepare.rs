@@ -60,6 +60,7 @@ impl Pass<'_> {
         let mut snapshot =
             Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
         Box::pin(self.observe_volumes(&desired, &mut snapshot)).await?;
+        self.memory.quota_refusals.mark(&mut snapshot.quotas);
         let platform = &self.context.fleet.platform;
         Box::pin(platform.find_places(&self.context.client, &desired, &mut snapshot)).await;
         let now = Timestamp::now();
@@ -111,7 +112,10 @@ impl Pass<'_> {
         desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
         let admission = Box::pin(self.admit_rollout(&desired, &snapshot, &template, now)).await;
         desired.goal.may_start_rollout = admission.is_ok();
-        let (plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
+        let (mut plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
+        let view = snapshot.view(&desired, &plan.notes);
+        let quotas = snapshot.plan_quotas(&desired, &view, &plan);
+        quotas.delay_opening(&view, &mut plan);
         desired.restore.clone_from(&plan.notes.restore);
         desired.steering.clone_from(&plan.notes.spread.steering);
         desired.reset = plan.notes.reset_for_pods().cloned();
@@ -205,9 +209,7 @@ impl Pass<'_> {
         }
         let view = snapshot.view(desired, &self.status.notes());
         match view.leader.map(|leader| leader.ordinal) {
-            Some(leader)
-                if view.wants_live_bytes() && desired.spec.options.auto_compaction.is_none() =>
-            {
+            Some(leader) if view.wants_live_bytes() && !desired.spec.options.keeps_history() => {
                 let reading = (memory.live_bytes).read(
                     self.objects,
                     &mut memory.secrets,

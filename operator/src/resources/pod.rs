@@ -95,10 +95,7 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
             format!("--advertise-client-urls={client_urls}"),
             format!("--initial-advertise-peer-urls=https://{host}:{PEER_PORT}"),
         ]),
-        env: Some(vec![
-            field_variable("POD_NAME", "metadata.name"),
-            field_variable("POD_NAMESPACE", "metadata.namespace"),
-        ]),
+        env: Some(node_variables(inputs)),
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),
@@ -129,6 +126,20 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
         readiness_probe: Some(http_probe("/readyz", 2, 3, 2)),
         ..Container::default()
     }
+}
+
+fn node_variables(inputs: &Inputs) -> Vec<EnvVar> {
+    let mut variables = vec![
+        field_variable("POD_NAME", "metadata.name"),
+        field_variable("POD_NAMESPACE", "metadata.namespace"),
+    ];
+    // Older nodes ignore an unknown variable, but would refuse to start with this option in their file.
+    variables.extend(inputs.options.auto_compaction_at_quota.map(|is_on| EnvVar {
+        name: "ETCD_AUTO_COMPACTION_AT_QUOTA".to_owned(),
+        value: Some(is_on.to_string()),
+        ..EnvVar::default()
+    }));
+    variables
 }
 
 fn field_variable(name: &str, path: &str) -> EnvVar {

@@ -117,6 +117,27 @@ groups:
       summary: The database size is close to the quota.
       description: The data of {{ $labels.raftcluster }} uses {{ $value | humanizePercentage }} of the quota.
       runbook_url: docs/guides/runbooks.md#rafteryquotanearlyfull
+  - alert: RafteryPrefixQuotaNearlyFull
+    expr: >-
+      max by (namespace, raftcluster, rule) (raftery_prefix_quota_fill_ratio) >= 0.8 < 1
+      unless on (namespace, raftcluster, rule) increase(raftery_prefix_quota_refusals_total[5m]) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A key prefix is close to its quota.
+      description: A prefix in {{ $labels.raftcluster }} uses {{ $value | humanizePercentage }} of the quota {{ $labels.rule }}.
+      runbook_url: docs/guides/runbooks.md#rafteryprefixquotanearlyfull
+  - alert: RafteryPrefixQuotaFull
+    # Members reject the key that would exceed the size, so a full prefix usually stays below 100 %.
+    expr: >-
+      max by (namespace, raftcluster, rule) (raftery_prefix_quota_fill_ratio) >= 1
+      or sum by (namespace, raftcluster, rule) (increase(raftery_prefix_quota_refusals_total[5m])) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A key prefix has reached its quota.
+      description: The quota {{ $labels.rule }} rejects writes to a prefix in {{ $labels.raftcluster }}. Other prefixes are not affected.
+      runbook_url: docs/guides/runbooks.md#rafteryprefixquotafull
   - alert: RafteryVolumeNearlyFull
     # A member whose disk is full releases its reserve, so more than 5 % of a small volume can be free.
     expr: >-

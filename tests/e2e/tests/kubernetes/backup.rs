@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use age::secrecy::ExposeSecret;
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, GetOptions, PutOptions};
+use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::jiff::Timestamp;
 use raftery_e2e::kube::{Kube, RaftCluster, Status};
@@ -155,6 +155,7 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     let time = Timestamp::now();
     let late = put(&mut client, "key/late").await?;
     wait_until_stored(&demo, late).await?;
+    rewind_a_compacted_delete(&demo, &mut client, time).await?;
     demo.patch(&json!({ "backup": null })).await?;
 
     let mut restore = place;
@@ -166,6 +167,37 @@ async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     let found = read(&mut copy.client(0).await?).await?;
     assert_eq!(found, [("key/early".to_owned(), early)].into());
     wait_for_count::<Deployment>(kube, 0).await?;
+    Ok(())
+}
+
+/// Deletes both keys, and gets back the one that existed at `time`. Only the backup's pod can still read it.
+async fn rewind_a_compacted_delete(
+    demo: &RaftCluster,
+    client: &mut Client,
+    time: Timestamp,
+) -> Result<()> {
+    client
+        .delete("key/", Some(DeleteOptions::new().with_prefix()))
+        .await?;
+    let last = put(client, "other").await?;
+    wait_until_stored(demo, last).await?;
+    client.compact(last, None).await?;
+
+    let history = plugin(demo, &["history", "demo", "--prefix=key/", "--format=json"]).await?;
+    let history: Value = serde_json::from_str(&history)?;
+    let periods = history["periods"].as_array().context("no periods")?;
+    let deleted = periods.iter().filter_map(|it| it["deleted"].as_u64());
+    assert_eq!(deleted.sum::<u64>(), 2, "{history}");
+
+    let directory = tempfile::tempdir()?;
+    let plan = format!("--plan={}", directory.path().join("plan").display());
+    let time = format!("--time={time}");
+    plugin(
+        demo,
+        &["rewind", "demo", "--prefix=key/", &time, &plan, "--yes"],
+    )
+    .await?;
+    assert_eq!(keys(client).await?, ["key/early"]);
     Ok(())
 }
 

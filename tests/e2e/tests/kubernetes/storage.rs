@@ -1,4 +1,4 @@
-//! Changes of the size of the volumes and of the quota.
+//! Changes of the size of the volumes and of the quotas.
 
 use anyhow::{Context, Result};
 use raftery_e2e::kube::RaftCluster;
@@ -6,7 +6,7 @@ use raftery_e2e::outcome::Outcome;
 use serde_json::json;
 
 use crate::READY_LIMIT;
-use crate::clusters::{self, identities, pod_runs};
+use crate::clusters::{self, identities, plugin, pod_runs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_and_quota_grow_but_volumes_never_shrink() -> Outcome {
@@ -16,11 +16,14 @@ async fn volumes_and_quota_grow_but_volumes_never_shrink() -> Outcome {
     assert_eq!(quota_bytes(&demo).await?, 512 << 20);
     let (before, pods) = (identities(&demo).await?, pod_runs(&demo).await?);
 
+    fill_a_prefix(&demo).await?;
     demo.patch(&json!({ "storage": { "size": "4Gi" } })).await?;
     wait_for_capacity(&demo, 0, "4Gi").await?;
     demo.patch(&json!({ "storage": { "size": "2Gi" } })).await?;
-    demo.wait_until("the larger volume is reported", READY_LIMIT, |status| {
+    demo.wait_until("both warnings are reported", READY_LIMIT, |status| {
         status.reports("StorageFits", "VolumeLarger", &["spec.storage.size"])
+            && status.reports("QuotasFit", "PrefixFull", &["tenants"])
+            && status.has("Ready", "True")
     })
     .await?;
     assert_eq!(pod_runs(&demo).await?, pods);
@@ -33,6 +36,22 @@ async fn volumes_and_quota_grow_but_volumes_never_shrink() -> Outcome {
 
     demo.patch(&json!({ "replicas": 2 })).await?;
     wait_for_capacity(&demo, 1, "4Gi").await?;
+    Ok(())
+}
+
+/// Adds a quota to the spec, and expects it to refuse the second key of one tenant.
+async fn fill_a_prefix(demo: &RaftCluster) -> Result<()> {
+    let rule = json!({ "name": "tenants", "prefix": "/", "each": true, "keys": 1 });
+    demo.patch(&json!({ "quotas": [rule] })).await?;
+    demo.wait_until("the quota is in force", READY_LIMIT, |status| {
+        status.has("QuotasApplied", "True")
+    })
+    .await?;
+    let put = async |key: &str| plugin(demo, &["put", key, "value", "--cluster=demo"]).await;
+    put("/a/1").await?;
+    let refusal = format!("{:#}", put("/a/2").await.err().context("it was put")?);
+    assert!(refusal.contains("the rule tenants"), "{refusal}");
+    put("/b/1").await?;
     Ok(())
 }
 

@@ -15,6 +15,7 @@ mod incidents;
 mod levers;
 mod moved;
 mod quarantine;
+mod quotas;
 mod recovery;
 mod restore;
 mod rollout;

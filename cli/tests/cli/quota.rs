@@ -1,0 +1,106 @@
+//! `raftery quota`, and a put that a quota refuses.
+
+use std::process::Output;
+
+use anyhow::Result;
+use axum::Router;
+use axum::routing::post;
+use raftery_proto::QUOTA_TRAILER;
+use raftery_proto::etcdserverpb::MemberListResponse;
+use raftery_proto::quotas::{ChangeResponse, PrefixUsage, Report, Rule, RuleUsage};
+use serde_json::Value;
+use tokio::process::Command;
+use tonic::{Code, Status};
+
+use crate::member::{answer, sending, snapshot};
+use crate::mock::{complaint, printed, serve};
+
+fn old_member() -> Router {
+    let list = async || answer(&[MemberListResponse::default()], Code::Ok);
+    sending(&snapshot(&[]), 2, true)
+        .route("/etcdserverpb.Cluster/MemberList", post(list))
+        .fallback(async || answer::<Report>(&[], Code::Unimplemented))
+}
+
+async fn raftery(url: &str, line: &str) -> Result<Output> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
+    command.env_clear().env("ETCDCTL_ENDPOINTS", url);
+    Ok(command.args(line.split(' ')).output().await?)
+}
+
+#[tokio::test]
+async fn a_rule_is_understood_or_refused_with_the_cause() -> Result<()> {
+    let set = async || answer(&[ChangeResponse {}], Code::Ok);
+    let url = serve(old_member().route("/raftery.quotas.v1.Quotas/Set", post(set))).await?;
+    for (size, bytes) in [("500MB", 500_000_000), ("0.5Gi", 1 << 29), ("0Mi", 0)] {
+        let line = format!("quota set a --prefix /a/ --size {size} -w json");
+        let rule: Value = serde_json::from_str(&printed(raftery(&url, &line).await?)?)?;
+        assert_eq!(rule["maxBytes"], bytes);
+    }
+    for (line, code, cause) in [
+        ("set a --prefix /a/", 2, "--size <SIZE>|--keys <N>"),
+        ("set a --prefix= --keys 1", 2, "the prefix is empty"),
+        ("set a --prefix /a/* --keys 1", 2, "--each"),
+        ("set a --prefix /a/ --size 1,5G", 2, "such as 500Mi"),
+        ("set a --prefix /a/ --keys -1", 2, "a whole number"),
+        ("delete /a/", 2, "the name of a rule"),
+        ("delete a --cluster demo", 1, "spec.quotas"),
+        ("delete a", 1, "etcd or an older Raftery"),
+        ("list", 1, "etcd or an older Raftery"),
+    ] {
+        let output = raftery(&url, &format!("quota {line}")).await?;
+        let error = String::from_utf8(output.stderr)?;
+        assert_eq!(output.status.code(), Some(code), "{line}: {error}");
+        assert!(error.contains(cause), "{line}: {error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_refused_put_leads_to_the_full_prefix() -> Result<()> {
+    let put = async || {
+        let status = Status::resource_exhausted("etcdserver: mvcc: database space exceeded");
+        (
+            [(QUOTA_TRAILER, "tenants")],
+            status.into_http::<axum::body::Body>(),
+        )
+    };
+    let usage = RuleUsage {
+        rule: Some(Rule {
+            name: "tenants".into(),
+            prefix: "/".into(),
+            each: true,
+            bytes_max: Some(4096),
+            keys_max: Some(2),
+        }),
+        prefixes: vec![PrefixUsage {
+            prefix: "/\x1b/".into(),
+            bytes: 1024,
+            keys: 2,
+        }],
+        prefix_count: 30,
+        ..RuleUsage::default()
+    };
+    let report = Report {
+        is_enabled: true,
+        rules: vec![usage],
+    };
+    let list = async move || answer(&[report], Code::Ok);
+    let member = old_member()
+        .route("/etcdserverpb.KV/Put", post(put))
+        .route("/raftery.quotas.v1.Quotas/List", post(list));
+    let url = serve(member).await?;
+    let error = complaint(raftery(&url, "put /a/b 1").await?)?;
+    assert!(
+        error.contains("the rule tenants") && !error.contains("NOSPACE"),
+        "{error}"
+    );
+    let expected = r"
+RULE     PREFIX    SIZE  MAX SIZE  KEYS  MAX KEYS  USED
+tenants  / (each)  -     4Ki       -     2         -
+tenants  /\x1b/    1Ki   4Ki       2     2         100%
+The rule tenants has 30 prefixes. To see all of them, add --limit 0.
+";
+    assert_eq!(printed(raftery(&url, "quota list").await?)?, expected[1..]);
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! `status.quotas`, and the conditions `QuotasApplied` and `QuotasFit`. They name only rules: figures change with every
+//! write, and not everybody who may read the status may know the keys.
+
+use raftery_plan::quotas::{Level, Plan};
+
+use super::conditions::ConditionValue;
+use super::inputs::StatusInputs;
+use crate::api::QuotasStatus;
+
+/// Without a leader, the last levels stay.
+pub(super) fn levels(
+    inputs: &StatusInputs<'_>,
+    previous: Option<&QuotasStatus>,
+) -> Option<QuotasStatus> {
+    if inputs.view.leader.is_none() {
+        return previous.cloned();
+    }
+    let rules = &inputs.snapshot.leaders_quotas(inputs.view)?.rules;
+    let mut status = QuotasStatus::default();
+    for usage in rules {
+        let name = &usage.rule.name;
+        match usage.level(previous.map_or(Level::Fits, |it| it.level(name))) {
+            Level::Fits => {}
+            Level::NearlyFull => status.nearly_full.push(name.clone()),
+            Level::Full => status.full.push(name.clone()),
+        }
+    }
+    (!rules.is_empty()).then_some(status)
+}
+
+pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let desired = inputs.desired;
+    let (name, namespace) = (desired.name(), desired.namespace());
+    let edit = format!("`kubectl edit raftcluster {name} -n {namespace}`");
+    let plan = (inputs.snapshot).plan_quotas(desired, inputs.view, inputs.plan);
+    let mut members = inputs.view.identities();
+    let all_support_quotas = members.all(|(at, _)| inputs.snapshot.quotas.contains_key(&at));
+    let pending = |message: &str| ConditionValue::no("Pending", message);
+    Some(match plan {
+        Plan::Unused => return None,
+        Plan::Invalid => {
+            let why = desired.quotas.as_ref().err()?;
+            let message =
+                format!("{why}. The previous rules stay in force. Correct the spec with {edit}.");
+            ConditionValue::no("InvalidSpec", message)
+        }
+        Plan::NoLeader => no_leader(),
+        Plan::AwaitVersion if all_support_quotas => pending(
+            "waiting for cluster version 9, which needs all members to be reachable and to run 0.11.0 or later",
+        ),
+        Plan::OldLeader | Plan::AwaitVersion => {
+            let message = format!(
+                "spec.quotas has no effect until all members run 0.11.0 or later, and the cluster version has \
+                 risen to 9. Check spec.version and spec.image with {edit}."
+            );
+            ConditionValue::no("OldMembers", message)
+        }
+        Plan::ReadOnly => pending("the rules do not change while the cluster is paused or blocked"),
+        Plan::Configure => pending("sending the rules to the leader"),
+        Plan::Applied => ConditionValue::yes("Applied", "the rules of spec.quotas are in force"),
+    })
+}
+
+pub(super) fn fit(inputs: &StatusInputs<'_>, levels: &QuotasStatus) -> ConditionValue {
+    let (name, namespace) = (inputs.desired.name(), inputs.desired.namespace());
+    let warning = |reason, threshold, rules: &[String]| {
+        let message = format!(
+            "a prefix has reached {threshold} in these rules: {}. Find it with `kubectl raftery quota list \
+             --cluster {name} -n {namespace}`, then delete keys or raise the limit in spec.quotas.",
+            rules.join(", ")
+        );
+        ConditionValue::no(reason, message)
+    };
+    if inputs.view.leader.is_none() {
+        no_leader()
+    } else if !levels.full.is_empty() {
+        warning("PrefixFull", "its quota", &levels.full)
+    } else if !levels.nearly_full.is_empty() {
+        warning("PrefixNearlyFull", "80 % of its quota", &levels.nearly_full)
+    } else if let Some(message) = inputs.snapshot.quotas_overcommitment(inputs.view) {
+        ConditionValue::yes("Overcommitted", message)
+    } else {
+        ConditionValue::yes("Fits", "all prefixes are below 80 % of their quotas")
+    }
+}
+
+fn no_leader() -> ConditionValue {
+    ConditionValue::unknown("NoLeader", "no leader reports the quotas")
+}
