@@ -298,6 +298,7 @@ mod tests {
         let below = |name| root.find_subcommand(name).unwrap().get_subcommands();
         let nested = below("snapshot")
             .chain(below("backup"))
+            .chain(below("quota"))
             .chain(below("member"));
         let commands = root.get_subcommands().chain(nested).chain([&root]);
         let helps: Vec<_> = commands

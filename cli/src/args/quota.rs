@@ -30,7 +30,7 @@ Examples:
         /// Show only the prefixes that begin with this text, or that contain this key.
         #[arg(long)]
         prefix: Option<OsString>,
-        /// The number of prefixes to show for each rule, the fullest first. 0 shows all.
+        /// The number of prefixes to show for each rule, the fullest first. 0 shows up to 20,000.
         #[arg(long, default_value = "20")]
         limit: u32,
         #[command(flatten)]

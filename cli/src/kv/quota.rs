@@ -94,7 +94,7 @@ async fn set(args: &QuotaSetArgs, client: &mut Client) -> Result<Outcome> {
     ))
 }
 
-/// A rule may have any number of children.
+/// A list of many long prefixes exceeds the default limit.
 fn quotas(channel: Authorized) -> QuotasClient<Authorized> {
     QuotasClient::new(channel).max_decoding_message_size(usize::MAX)
 }
@@ -126,7 +126,7 @@ fn table(report: &Report) -> String {
         let (name, shown, all) = (&rule.name, usage.prefixes.len() as u64, usage.prefix_count);
         if shown < all {
             notes.push(format!(
-                "\nThe rule {name} has {all} prefixes. To see all of them, add --limit 0."
+                "\nThe rule {name} has {all} prefixes. To see more, use --limit or --prefix."
             ));
         }
         if usage.is_counting {

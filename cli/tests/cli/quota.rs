@@ -99,7 +99,7 @@ async fn a_refused_put_leads_to_the_full_prefix() -> Result<()> {
 RULE     PREFIX    SIZE  MAX SIZE  KEYS  MAX KEYS  USED
 tenants  / (each)  -     4Ki       -     2         -
 tenants  /\x1b/    1Ki   4Ki       2     2         100%
-The rule tenants has 30 prefixes. To see all of them, add --limit 0.
+The rule tenants has 30 prefixes. To see more, use --limit or --prefix.
 ";
     assert_eq!(printed(raftery(&url, "quota list").await?)?, expected[1..]);
     Ok(())
