@@ -2,7 +2,6 @@
 //! is a protobuf message that follows its length, in four bytes, big-endian.
 
 mod continuity;
-mod fields;
 mod fingerprint;
 mod frames;
 mod revision;
@@ -15,7 +14,6 @@ use raftery_proto::imports::Users;
 use raftery_proto::insight::LogPosition;
 
 pub(crate) use self::continuity::Continuity;
-pub(crate) use self::fields::field_bytes;
 pub(crate) use self::fingerprint::{Fingerprint, public_digest};
 pub(crate) use self::frames::{append_frame, read_frame};
 pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};

@@ -1,7 +1,6 @@
 //! Watches all keys, and returns whole revisions without a gap.
 
 mod assembler;
-mod cutter;
 mod watch;
 
 use std::collections::BTreeSet;

@@ -15,7 +15,6 @@ use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::lease_client::LeaseClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use tonic::{Code, Status};
 
 use crate::name::{AuthStamp, now_rounded_down, now_rounded_up};
@@ -75,44 +74,7 @@ pub(crate) async fn read_revision(channel: &Authorized) -> Result<Seen, Status> 
 
 /// Returns the compact revision if it is above `known`, and otherwise `known`.
 pub(super) async fn read_compact_revision(channel: &Authorized, known: i64) -> Result<i64, Status> {
-    let revision = known.max(1);
-    let request = pb::RangeRequest {
-        key: ANY_KEY.into(),
-        count_only: true,
-        serializable: true,
-        revision,
-        ..Default::default()
-    };
-    match KvClient::new(channel.clone()).range(request).await {
-        Err(status) if status.message().ends_with("has been compacted") => {}
-        Err(status) if status.code() != Code::OutOfRange => return Err(status),
-        Ok(_) | Err(_) => return Ok(known),
-    }
-    // Only a watch is told the number. Without the read above, etcd might scan all its history for it.
-    let create = pb::WatchCreateRequest {
-        key: ANY_KEY.into(),
-        start_revision: revision,
-        ..Default::default()
-    };
-    let request = pb::WatchRequest {
-        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
-    };
-    // The member keeps the stream until the requests end, which they do when this function returns.
-    let (_open, mut more) = tokio::sync::mpsc::channel(1);
-    let requests =
-        stream::iter([request]).chain(stream::poll_fn(move |context| more.poll_recv(context)));
-    let mut answers = WatchClient::new(channel.clone())
-        .watch(requests)
-        .await?
-        .into_inner();
-    while let Some(answer) = answers.message().await? {
-        match answer.compact_revision {
-            0 if answer.canceled => return Err(Status::unknown(answer.cancel_reason)),
-            0 => {}
-            compact_revision => return Ok(compact_revision),
-        }
-    }
-    Err(Status::unavailable("the watch has ended"))
+    raftery_client::compact_revision(channel, ANY_KEY.into(), known).await
 }
 
 /// Each read goes to whichever member works.

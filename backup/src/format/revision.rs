@@ -5,11 +5,11 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use prost::Message;
+use raftery_client::field_bytes;
 use raftery_etcd_file::{Put, Record};
 use raftery_proto::mvccpb::Event;
 use raftery_proto::mvccpb::event::EventType;
 
-use super::fields::field_bytes;
 use super::frames::{LENGTH_BYTES, read_length};
 
 const PIECE_BYTES: usize = 256 << 10;

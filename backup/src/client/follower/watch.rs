@@ -3,24 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt, stream};
-use http_body_util::BodyExt;
-use raftery_client::{Authorized, MESSAGE_BYTES_MAX, Session};
+use raftery_client::{Authorized, Session, watch_in_fragments};
 use raftery_proto::etcdserverpb as pb;
-use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use raftery_proto::imports::MoveRequest;
 use raftery_proto::imports::import_client::ImportClient;
 use tokio::time::sleep;
-use tonic::body::Body;
-use tonic::codegen::http::Request;
 use tonic::{Status, Streaming};
-use tower::ServiceExt;
 
-use super::cutter::Cutter;
 use crate::client::reads::{Seen, read_compact_revision, read_revision};
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
@@ -66,18 +59,9 @@ impl Watch {
             let create = pb::WatchRequest {
                 request_union: Some(RequestUnion::CreateRequest(all)),
             };
-            let cutting = ServiceExt::<Request<Body>>::map_response(channel, |answer| {
-                let mut cutter = Cutter::default();
-                answer.map(|body| {
-                    body.map_frame(move |frame| frame.map_data(|bytes: Bytes| cutter.push(&bytes)))
-                })
-            });
-            let mut client = WatchClient::new(cutting).max_decoding_message_size(MESSAGE_BYTES_MAX);
             let (requests, later) = mpsc::unbounded();
-            let mut answers = client
-                .watch(stream::iter([create]).chain(later))
-                .await?
-                .into_inner();
+            let mut answers =
+                watch_in_fragments(channel, stream::iter([create]).chain(later)).await?;
             match answers.message().await? {
                 Some(answer) if answer.canceled && answer.compact_revision == 0 => {
                     Err(Status::unknown(answer.cancel_reason))

@@ -8,7 +8,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 const HEAD_BYTES_MAX: usize = 20;
 
 /// Returns the size of the first field, or `None` if `bytes` has only a part of it.
-pub(crate) fn field_bytes(bytes: &[u8]) -> io::Result<Option<usize>> {
+pub fn field_bytes(bytes: &[u8]) -> io::Result<Option<usize>> {
     let mut rest = bytes;
     let body = decode_key(&mut rest).and_then(|(_, kind)| match kind {
         WireType::Varint => decode_varint(&mut rest).map(|_| 0),

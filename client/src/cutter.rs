@@ -5,7 +5,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::format::field_bytes;
+use crate::fields::field_bytes;
 
 /// A flag for compression and a length precede each gRPC message.
 const HEAD_BYTES: usize = 5;
@@ -112,7 +112,8 @@ mod tests {
                 ..WatchResponse::default()
             };
             body.put_u8(0);
-            crate::format::append_frame(&answer, &mut body);
+            body.put_u32(answer.encoded_len() as u32);
+            answer.encode(&mut body).unwrap();
             sent.extend(answer.events);
         }
         for step in [1, 7, 16 << 10] {

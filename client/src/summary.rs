@@ -1,0 +1,307 @@
+//! Condenses any number of changes into a few periods, and finds the mass deletes among them.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use crate::change::{Change, ChangeKind};
+
+/// A mass delete removes at least so many keys.
+const MASS_KEYS: u64 = 10;
+/// A longer pause ends a series of deletes. Kubernetes gives a pod 30 s to stop.
+const PAUSE_MS_MAX: i64 = 60_000;
+/// Similar changes within this time form one period, even if there is room for more.
+const BURST_MS: i64 = 5_000;
+/// So many puts between two deletes end a series, unless the series is long.
+const PUTS_BETWEEN_MAX: u64 = 20;
+/// While a Kubernetes object is terminating, a series outlasts so many more puts and new keys.
+const TERMINATING_SLACK: (u64, u64) = (1_000, 100);
+const TRACKED_KEYS_MAX: usize = 16_384;
+const PREFIX_BYTES_MAX: usize = 256;
+
+/// The changes of consecutive revisions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Period {
+    /// The revision of the first change.
+    pub first_revision: i64,
+    /// The revision of the last change.
+    pub last_revision: i64,
+    /// The time of the first change, if it is known.
+    pub from_unix_ms: Option<i64>,
+    /// The time of the last change, if it is known.
+    pub until_unix_ms: Option<i64>,
+    /// The number of puts of new keys.
+    pub created: u64,
+    /// The number of puts of existing keys.
+    pub updated: u64,
+    /// The number of deleted keys.
+    pub deleted: u64,
+    /// The start that all changed keys share, up to 256 bytes.
+    pub common_prefix: Vec<u8>,
+    /// Ten or more keys were deleted in close succession, and were not replaced by new ones.
+    pub is_mass_delete: bool,
+    /// Keys were written and then deleted within a mass delete, so a rewind does not bring back their last values.
+    pub has_lost_puts: bool,
+}
+
+/// Takes changes in the order of their revisions. Its memory does not depend on their number.
+#[derive(Debug)]
+pub struct Summary {
+    periods: Vec<Period>,
+    periods_max: usize,
+    /// Periods have been merged up to this number of revisions.
+    width: i64,
+    step: Option<Step>,
+    series: Option<Series>,
+}
+
+/// The revision whose changes are arriving.
+#[derive(Debug)]
+struct Step {
+    period: Period,
+    /// The kinds of its first changes, with the hashes of their keys.
+    keys: Vec<(ChangeKind, u64)>,
+}
+
+/// Deletes that follow each other closely.
+#[derive(Debug, Default)]
+struct Series {
+    /// It ends with the latest delete.
+    period: Option<Period>,
+    /// The puts since then.
+    tail: Option<Period>,
+    /// Each of its revisions is a mass delete by itself.
+    is_bulk: bool,
+    /// The number of new keys, without the Events that Kubernetes creates for terminating objects.
+    replacements: u64,
+    terminating: HashSet<u64>,
+    written: HashSet<u64>,
+}
+
+impl Summary {
+    /// At most a third of the periods are mass deletes. If there are more, the largest ones are marked.
+    pub fn new(periods_max: usize) -> Self {
+        Self {
+            periods: Vec::new(),
+            periods_max: periods_max.max(3),
+            width: 0,
+            step: None,
+            series: None,
+        }
+    }
+
+    /// Adds the next change.
+    pub fn add(&mut self, change: &Change) {
+        let period = Period::of(change);
+        let key = (
+            change.kind,
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(&change.key),
+        );
+        match &mut self.step {
+            Some(step) if step.period.last_revision == change.revision => {
+                step.period.extend(&period);
+                if step.keys.len() < TRACKED_KEYS_MAX {
+                    step.keys.push(key);
+                }
+            }
+            Some(_) | None => {
+                self.end_step();
+                self.step = Some(Step {
+                    period,
+                    keys: vec![key],
+                });
+            }
+        }
+    }
+
+    /// Returns the periods, oldest first. Each change is counted in exactly one.
+    pub fn finish(mut self) -> Vec<Period> {
+        self.end_step();
+        self.end_series();
+        self.periods
+    }
+
+    fn end_step(&mut self) {
+        let Some(step) = self.step.take() else { return };
+        if self
+            .series
+            .as_ref()
+            .is_some_and(|it| !it.continues_with(&step))
+        {
+            self.end_series();
+        }
+        if self.series.is_some() || step.deletes() {
+            self.series.get_or_insert_default().add(step);
+        } else {
+            self.push(step.period);
+        }
+    }
+
+    fn end_series(&mut self) {
+        let Series { period, tail, .. } = self.series.take().unwrap_or_default();
+        for period in period.into_iter().chain(tail) {
+            self.push(period);
+        }
+    }
+
+    fn push(&mut self, period: Period) {
+        let periods = &mut self.periods;
+        if let Some(last) = periods.last_mut()
+            && last
+                .width_with(&period)
+                .is_some_and(|it| it <= self.width || last.resembles(&period))
+        {
+            last.extend(&period);
+            return;
+        }
+        periods.push(period);
+        let marked = Vec::from_iter(periods.iter_mut().filter(|it| it.is_mass_delete));
+        if marked.len() > self.periods_max / 3
+            && let Some(smallest) = marked.into_iter().min_by_key(|it| it.deleted)
+        {
+            smallest.is_mass_delete = false;
+        }
+        let widths = (1..periods.len())
+            .filter_map(|at| Some((periods[at - 1].width_with(&periods[at])?, at)));
+        if periods.len() > self.periods_max
+            && let Some((width, at)) = widths.min()
+        {
+            let later = periods.remove(at);
+            periods[at - 1].extend(&later);
+            self.width = width;
+        }
+    }
+}
+
+impl Step {
+    fn count(&self, kind: ChangeKind) -> u64 {
+        self.keys.iter().filter(|it| it.0 == kind).count() as u64
+    }
+
+    fn deletes(&self) -> bool {
+        self.period.deleted > 0 || self.count(ChangeKind::Terminating) > 0
+    }
+
+    fn is_bulk(&self) -> bool {
+        self.period.deleted >= MASS_KEYS
+    }
+}
+
+impl Series {
+    fn continues_with(&self, step: &Step) -> bool {
+        let Some(period) = &self.period else {
+            return true;
+        };
+        let pause_ms = period
+            .until_unix_ms
+            .zip(step.period.from_unix_ms)
+            .map_or(0, |(a, b)| b - a);
+        if self.is_bulk {
+            return step.is_bulk() && pause_ms <= BURST_MS;
+        }
+        let (more_puts, more_keys) = match self.terminating.is_empty() {
+            true if step.is_bulk() => return false,
+            true => (0, 0),
+            false => TERMINATING_SLACK,
+        };
+        let puts = self.tail.as_ref().map_or(0, |it| it.created + it.updated);
+        pause_ms <= PAUSE_MS_MAX
+            && puts < PUTS_BETWEEN_MAX.max(period.deleted) + more_puts
+            && self.replacements + self.replacements_in(step) <= period.deleted / 2 + more_keys
+    }
+
+    fn replacements_in(&self, step: &Step) -> u64 {
+        match self.terminating.is_empty() {
+            true => step.period.created,
+            false => step.count(ChangeKind::Created),
+        }
+    }
+
+    fn add(&mut self, mut step: Step) {
+        self.is_bulk |= self.period.is_none() && step.is_bulk();
+        self.replacements += self.replacements_in(&step);
+        for &(kind, key) in &step.keys {
+            let keys = match kind {
+                ChangeKind::Deleted => {
+                    self.terminating.remove(&key);
+                    step.period.has_lost_puts |= self.written.remove(&key);
+                    continue;
+                }
+                ChangeKind::Leased => continue,
+                ChangeKind::Terminating => &mut self.terminating,
+                ChangeKind::Created | ChangeKind::Updated => &mut self.written,
+            };
+            if keys.len() < TRACKED_KEYS_MAX {
+                keys.insert(key);
+            }
+        }
+        let deletes = step.deletes();
+        let tail = step.period.after(self.tail.take());
+        if deletes {
+            let mut period = tail.after(self.period.take());
+            period.is_mass_delete = period.deleted >= MASS_KEYS.max(2 * self.replacements);
+            self.period = Some(period);
+        } else {
+            self.tail = Some(tail);
+        }
+    }
+}
+
+impl Period {
+    /// Returns the revision just before this period, to which a rewind undoes it.
+    pub fn rewind_revision(&self) -> i64 {
+        self.first_revision - 1
+    }
+
+    fn of(change: &Change) -> Self {
+        let (created, updated, deleted) = match change.kind {
+            ChangeKind::Created | ChangeKind::Leased => (1, 0, 0),
+            ChangeKind::Updated | ChangeKind::Terminating => (0, 1, 0),
+            ChangeKind::Deleted => (0, 0, 1),
+        };
+        Self {
+            first_revision: change.revision,
+            last_revision: change.revision,
+            from_unix_ms: change.unix_ms,
+            until_unix_ms: change.unix_ms,
+            created,
+            updated,
+            deleted,
+            common_prefix: change.key[..change.key.len().min(PREFIX_BYTES_MAX)].to_vec(),
+            ..Self::default()
+        }
+    }
+
+    fn extend(&mut self, later: &Self) {
+        (self.last_revision, self.until_unix_ms) = (later.last_revision, later.until_unix_ms);
+        self.created += later.created;
+        self.updated += later.updated;
+        self.deleted += later.deleted;
+        self.has_lost_puts |= later.has_lost_puts;
+        let pairs = self.common_prefix.iter().zip(&later.common_prefix);
+        let shared = pairs.take_while(|(a, b)| a == b).count();
+        self.common_prefix.truncate(shared);
+    }
+
+    fn after(self, earlier: Option<Self>) -> Self {
+        let Some(mut period) = earlier else {
+            return self;
+        };
+        period.extend(&self);
+        period
+    }
+
+    /// Returns `None` if the periods must stay apart.
+    fn width_with(&self, later: &Self) -> Option<i64> {
+        (!self.is_mass_delete && !later.is_mass_delete)
+            .then_some(later.last_revision - self.first_revision)
+    }
+
+    fn resembles(&self, later: &Self) -> bool {
+        let kinds = |it: &Self| [it.created, it.updated, it.deleted].map(|count| count > 0);
+        let is_close = match self.from_unix_ms.zip(later.until_unix_ms) {
+            Some((from, until)) => until - from <= BURST_MS,
+            None => later.first_revision == self.last_revision + 1,
+        };
+        is_close && kinds(self) == kinds(later)
+    }
+}

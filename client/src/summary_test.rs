@@ -1,0 +1,114 @@
+use std::ops::Range;
+
+use crate::change::Change;
+use crate::change::ChangeKind::{self, Created, Deleted, Leased, Terminating, Updated};
+use crate::summary::Summary;
+
+#[derive(Default)]
+struct Story {
+    changes: Vec<Change>,
+    revision: i64,
+    unix_ms: Option<i64>,
+}
+
+impl Story {
+    fn at_once(&mut self, kind: ChangeKind, keys: Range<u64>) -> &mut Self {
+        self.revision += 1;
+        let (revision, unix_ms) = (self.revision, self.unix_ms);
+        self.changes.extend(keys.map(|key| Change {
+            revision,
+            key: format!("/a/{key}").into(),
+            kind,
+            unix_ms,
+        }));
+        self
+    }
+
+    fn each(&mut self, kind: ChangeKind, keys: Range<u64>) -> &mut Self {
+        keys.fold(self, |story, key| story.at_once(kind, key..key + 1))
+    }
+
+    /// Returns the revision to rewind to, the number of keys and `has_lost_puts`.
+    fn mass_deletes(&self) -> Vec<(i64, u64, bool)> {
+        let mut summary = Summary::new(9);
+        self.changes.iter().for_each(|it| summary.add(it));
+        let periods = summary.finish();
+        assert!(periods.len() <= 9);
+        assert!(periods.is_sorted_by(|a, b| a.last_revision < b.first_revision));
+        let counts = periods
+            .iter()
+            .map(|it| it.created + it.updated + it.deleted);
+        assert_eq!(counts.sum::<u64>(), self.changes.len() as u64);
+        let marked = periods.iter().filter(|it| it.is_mass_delete);
+        marked
+            .map(|it| (it.rewind_revision(), it.deleted, it.has_lost_puts))
+            .collect()
+    }
+}
+
+#[test]
+fn a_range_delete_is_separate_from_its_neighbours() {
+    let mut story = Story::default();
+    story
+        .each(Created, 0..50)
+        .each(Deleted, 0..1)
+        .each(Updated, 1..2);
+    story.at_once(Deleted, 1..49).each(Deleted, 49..50);
+    assert_eq!(story.mass_deletes(), [(52, 48, false)]);
+}
+
+#[test]
+fn single_deletes_among_other_writes_are_one_mass_delete() {
+    let mut story = Story::default();
+    story.each(Created, 0..50);
+    for key in 0..30 {
+        story.each(Deleted, key..key + 1).each(Updated, 40..45);
+    }
+    assert_eq!(story.mass_deletes(), [(50, 30, false)]);
+    assert_eq!(story.each(Deleted, 40..41).mass_deletes(), [(50, 31, true)]);
+}
+
+#[test]
+fn the_deletion_of_a_namespace_begins_with_its_update() {
+    let mut story = Story::default();
+    story
+        .each(Created, 0..50)
+        .each(Terminating, 0..1)
+        .each(Updated, 100..200);
+    story
+        .each(Terminating, 1..20)
+        .each(Leased, 50..70)
+        .each(Deleted, 1..70)
+        .each(Deleted, 0..1);
+    assert_eq!(story.mass_deletes(), [(50, 70, false)]);
+}
+
+#[test]
+fn queues_locks_and_rare_deletes_are_no_mass_deletes() {
+    let [mut queue, mut locks, mut rare] = [(); 3].map(|()| Story::default());
+    for key in 0..500 {
+        queue
+            .each(Created, key..key + 1)
+            .each(Deleted, key..key + 1);
+        locks.each(Leased, key..key + 1).each(Deleted, key..key + 1);
+        rare.unix_ms = Some(key.cast_signed() * 100_000);
+        rare.each(Deleted, key..key + 1);
+    }
+    for story in [&queue, &locks, &rare] {
+        assert_eq!(story.mass_deletes(), []);
+    }
+    locks.each(Leased, 0..1).each(Deleted, 600..630);
+    assert_eq!(locks.mass_deletes(), [(1_001, 30, false)]);
+}
+
+#[test]
+fn the_largest_mass_deletes_stay_marked() {
+    let mut story = Story::default();
+    for keys in [500].into_iter().chain(10..60) {
+        story.at_once(Created, 0..keys).at_once(Deleted, 0..keys);
+    }
+    assert_eq!(
+        story.mass_deletes(),
+        [(1, 500, false), (99, 58, false), (101, 59, false)]
+    );
+}
