@@ -40,7 +40,7 @@ pub use self::http::HttpConnection;
 pub use self::link::{Link, is_transient};
 pub use self::login::{Token, User, is_denial};
 pub use self::members::{Endpoints, Members, try_each};
-pub use self::replay::{replay, watch_in_fragments};
+pub use self::replay::{replay, replay_pairs, watch_in_fragments};
 pub use self::revisions::{RevisionTimes, Revisions, compact_revision, is_compacted};
 pub use self::room::ensure_room;
 pub use self::selection::{KeyRange, Selection};

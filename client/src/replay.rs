@@ -44,6 +44,24 @@ pub async fn replay(
     revisions: RangeInclusive<i64>,
     mut each: impl FnMut(Change),
 ) -> Result<(), Status> {
+    let each = |pair: KeyValue| {
+        each(Change {
+            revision: pair.mod_revision,
+            kind: ChangeKind::of(&pair),
+            key: pair.key,
+            unix_ms: None,
+        })
+    };
+    replay_pairs(channel, selection, revisions, each).await
+}
+
+/// Like [`replay`], with the whole pair of each event. A delete has version 0.
+pub async fn replay_pairs(
+    channel: &Authorized,
+    selection: &Selection,
+    revisions: RangeInclusive<i64>,
+    mut each: impl FnMut(KeyValue),
+) -> Result<(), Status> {
     if revisions.is_empty() {
         return Ok(());
     }
@@ -57,12 +75,7 @@ pub async fn replay(
     while let Some(at) = (0..watches.len()).min_by_key(|at| watches[*at].0.mod_revision) {
         let (pair, watch) = &mut watches[at];
         if selection.contains(&pair.key) {
-            each(Change {
-                revision: pair.mod_revision,
-                key: pair.key.clone(),
-                kind: ChangeKind::of(pair),
-                unix_ms: None,
-            });
+            each(std::mem::take(pair));
         }
         match watch.next().await? {
             Some(next) => *pair = next,
