@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use raftery_etcd_file::{EtcdFile, FileError};
 
@@ -38,6 +38,7 @@ use crate::workplace::{Unit, Workplace};
 
 /// Covers the header of age and its first encrypted chunk.
 const START_BYTES: u64 = 128 << 10;
+const AHEAD_OBJECTS_MAX: u64 = 32;
 
 /// The place of one backup: a prefix in an object store, or a directory.
 ///
@@ -320,6 +321,35 @@ impl Bucket {
     pub(crate) async fn get(&self, name: Name) -> Result<Bytes> {
         let read = self.store.get(&name.to_string(), None).await;
         read.map_err(|error| self.cannot_read(name, &error))
+    }
+
+    /// Like [`Bucket::get`]. Objects that are requested ahead take at most `bytes_max`, unless one is larger.
+    pub(crate) fn get_each(
+        &self,
+        objects: &[Object],
+        bytes_max: u64,
+    ) -> impl Stream<Item = Result<(Object, Bytes)>> {
+        let largest = objects.iter().map(|object| object.bytes).fold(1, u64::max);
+        let read = move |object: Object| async move { Ok((object, self.get(object.name).await?)) };
+        stream::iter(objects.iter().copied())
+            .map(read)
+            .buffered((bytes_max / largest).clamp(1, AHEAD_OBJECTS_MAX) as usize)
+    }
+
+    /// Returns an object as it is stored, in parts of this size.
+    pub(crate) fn get_parts(
+        &self,
+        Object { name, bytes, .. }: Object,
+        part_bytes: u64,
+    ) -> impl Stream<Item = Result<Bytes>> {
+        let read = move |start: u64| async move {
+            let range = start..bytes.min(start + part_bytes);
+            let part = self.store.get(&name.to_string(), Some(range)).await;
+            part.map_err(|error| self.cannot_read(name, &error))
+        };
+        stream::iter((0..bytes).step_by(part_bytes as usize))
+            .map(read)
+            .buffered(PARTS_AT_ONCE)
     }
 
     /// Returns enough of an object to tell its key.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cluster ──> client::Follower ──┬──> run ──> Bucket ──> Catalog ──> replay ──┬──> restore: file or cluster
-//!                                │                                            └──> verify
+//!                                │                                            └──> verify, excerpt
 //!                                └──> moving ──> a cluster that imports
 //! ```
 //!
@@ -11,6 +11,7 @@
 
 mod bucket;
 pub mod client;
+pub mod excerpt;
 mod fault;
 mod format;
 mod keys;

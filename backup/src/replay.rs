@@ -13,8 +13,8 @@ use crc32c::crc32c_append;
 use raftery_etcd_file::{Contents, EtcdFile, Lease, Put, Record, SnapshotWriter};
 use raftery_import::Obstacle;
 
-pub(crate) use self::fetch::{Fetched, fetch};
-use self::survey::Survey;
+pub(crate) use self::fetch::{Fetched, Pieces, collect, fetch};
+pub(crate) use self::survey::Survey;
 use crate::client::Hash;
 use crate::fault::Fault;
 use crate::format::{Piece, read_frame};
@@ -151,7 +151,13 @@ impl Fetched {
                 }
             }
         });
-        Ok(self.base.records().map(|record| Ok(record?)).chain(changes))
+        let all = self.base.records().map(|record| Ok(record?)).chain(changes);
+        Ok(
+            all.filter(|record: &Result<Record>| match (record, &self.selection) {
+                (Ok(record), Some(selection)) => selection.contains(&record.key),
+                (Err(_), _) | (_, None) => true,
+            }),
+        )
     }
 
     /// Returns the leases that keys name. A watch doesn't show when a lease without keys begins or ends.

@@ -3,8 +3,9 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
+use raftery_client::Selection;
 use raftery_etcd_file::{Contents, EtcdFile, SnapshotWriter};
 use raftery_import::{Options, Prepared};
 use raftery_proto::imports::move_state::Phase;
@@ -12,7 +13,7 @@ use raftery_proto::imports::{Source, Users};
 use serde::Serialize;
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, History, Moment, Preference};
+use crate::catalog::{Catalog, History, Moment, Object, Preference};
 use crate::client::Session;
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
@@ -113,12 +114,33 @@ pub async fn into_file<W: Send + 'static>(
     bucket: &Bucket,
     place: &Workplace,
     choice: Choice,
+    out: W,
+    append: fn(&mut W, &[u8]) -> Result<()>,
+) -> Result<(Restored, W)> {
+    selection_into_file(bucket, place, choice, None, out, append).await
+}
+
+/// Like [`into_file`]. With a selection, the snapshot has only those keys and their leases, and no users.
+pub async fn selection_into_file<W: Send + 'static>(
+    bucket: &Bucket,
+    place: &Workplace,
+    choice: Choice,
+    selection: Option<Selection>,
     mut out: W,
     append: fn(&mut W, &[u8]) -> Result<()>,
 ) -> Result<(Restored, W)> {
+    ensure!(
+        selection.is_none() || !choice.keeps_revision,
+        "a snapshot of selected keys cannot keep the revision"
+    );
     place.wait("Listing the backup");
     let catalog = bucket.catalog().await?;
-    let (fetched, restored) = fetch_choice(bucket, place, &catalog, choice, None).await?;
+    let (mut fetched, mut restored) = fetch_choice(bucket, place, &catalog, choice, None).await?;
+    if selection.is_some() {
+        (fetched.selection, fetched.users, restored.users) = (selection, Users::default(), 0);
+        // The mark in the revision would let a cluster with a part of the data pass for the history's successor.
+        restored.new_revision += 1;
+    }
     let write = move |place: &Workplace| {
         let raised = (!choice.keeps_revision).then_some(restored.new_revision);
         let written = fetched.write(
@@ -127,6 +149,11 @@ pub async fn into_file<W: Send + 'static>(
             raised,
             &mut |bytes| append(&mut out, bytes),
         )?;
+        ensure!(
+            written.keys > 0 || fetched.selection.is_none(),
+            "none of the selected keys exists at revision {}; check the prefix, or choose an earlier --time or --revision",
+            restored.revision
+        );
         Ok((restored.with(written), out))
     };
     place.blocking(write).await
@@ -223,7 +250,8 @@ async fn fetch_choice(
         }
         Moment::Revision(_) | Moment::Time(_) => choice.moment,
     };
-    let fetched = fetch_around_faults(bucket, place, catalog, history.clone(), moment)
+    let read = async |history: &History, base| fetch(bucket, place, history, base, moment).await;
+    let fetched = around_faults(place, catalog, history.clone(), moment, read)
         .await
         .with_context(failed)?;
     if let Some((ours, theirs)) = bucket.owner().zip(history.owner()).filter(|(a, b)| a != b) {
@@ -270,16 +298,16 @@ async fn fetch_choice(
 }
 
 /// Tries other objects in place of those that are damaged, or need a key that is gone.
-async fn fetch_around_faults(
-    bucket: &Bucket,
+pub(crate) async fn around_faults<T>(
     place: &Workplace,
     catalog: &Catalog,
     mut history: History,
     moment: Moment,
-) -> Result<Fetched> {
+    read: impl AsyncFn(&History, Object) -> Result<T>,
+) -> Result<T> {
     let (mut lost, mut wrong_key) = (String::new(), None);
     while let Some(base) = history.base_for(moment) {
-        let error = match fetch(bucket, place, &history, base, moment).await {
+        let error = match Box::pin(read(&history, base)).await {
             Ok(fetched) => return Ok(fetched),
             Err(error) => error,
         };

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::sync::oneshot;
 
 /// Shows what is going on.
@@ -30,6 +30,7 @@ pub struct Workplace {
     dir: PathBuf,
     reporter: Arc<dyn Reporter>,
     has_low_priority: bool,
+    has_files: bool,
 }
 
 impl Workplace {
@@ -39,9 +40,24 @@ impl Workplace {
             dir,
             reporter,
             has_low_priority: false,
+            has_files: true,
         };
         place.file()?;
         Ok(place)
+    }
+
+    /// Returns a workplace that refuses temporary files, and whose threads yield to other work.
+    pub fn without_files(reporter: Arc<dyn Reporter>) -> Self {
+        Self {
+            dir: PathBuf::new(),
+            reporter,
+            has_low_priority: true,
+            has_files: false,
+        }
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.has_files
     }
 
     /// Returns a workplace whose threads yield to other work.
@@ -53,7 +69,8 @@ impl Workplace {
     }
 
     /// Returns a file without a name, so that no crash leaves the cluster's data behind.
-    pub(crate) fn file(&self) -> Result<File> {
+    pub fn file(&self) -> Result<File> {
+        ensure!(self.has_files, "this command may not write temporary files");
         tempfile::tempfile_in(&self.dir).with_context(|| self.cannot_write())
     }
 

@@ -8,6 +8,7 @@ mod console;
 mod fleet;
 mod groups;
 mod habits;
+mod history;
 mod in_place;
 mod incident;
 mod kube;
@@ -38,6 +39,7 @@ pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
+pub(crate) use self::history::{HistoryArgs, SourceArgs};
 pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
 pub(crate) use self::kube::KubeArgs;
@@ -232,6 +234,7 @@ Examples:
     Console(Box<ConsoleArgs>),
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
+    History(Box<HistoryArgs>),
     Backup(BackupArgs),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),

@@ -2,6 +2,7 @@
 
 mod choose;
 mod delete;
+mod excerpt;
 mod list;
 mod restore;
 mod run;
@@ -11,6 +12,7 @@ mod wait;
 
 use anyhow::Result;
 
+pub(crate) use self::shared::open;
 use crate::args::{BackupArgs, BackupCommand};
 
 /// Returns false if `verify` has found a problem.
@@ -22,6 +24,7 @@ pub(crate) async fn run(args: BackupArgs, program: &'static str) -> Result<bool>
         BackupCommand::Verify(args) => return verify::run(&args, files).await,
         BackupCommand::Wait(args) => wait::run(&args).await?,
         BackupCommand::Restore(args) => restore::run(&args, files, program).await?,
+        BackupCommand::Excerpt { url, query } => excerpt::run(&url, &query, files).await?,
         BackupCommand::Choose(args) => choose::run(&args).await?,
         BackupCommand::Delete(args) => delete::run(&args, files).await?,
     }

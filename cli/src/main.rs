@@ -19,6 +19,7 @@ mod backup;
 mod cluster;
 mod console;
 mod direct;
+mod history;
 mod import;
 mod incident;
 mod kv;
@@ -28,6 +29,7 @@ mod moving;
 mod node;
 mod output;
 mod part_file;
+mod past;
 mod progress;
 mod renamed;
 mod snapshot;
@@ -91,6 +93,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Member(command) => kv::member::run(&command, program).await.map(|()| true),
         Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
+        Command::History(args) => history::run(&args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,
         Command::Completion { shell } => {
             io::stdout().write_all(&Cli::completion(shell))?;

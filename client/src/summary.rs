@@ -44,7 +44,7 @@ pub struct Period {
 }
 
 /// Takes changes in the order of their revisions. Its memory does not depend on their number.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Summary {
     periods: Vec<Period>,
     periods_max: usize,
@@ -55,7 +55,7 @@ pub struct Summary {
 }
 
 /// The revision whose changes are arriving.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Step {
     period: Period,
     /// The kinds of its first changes, with the hashes of their keys.
@@ -63,7 +63,7 @@ struct Step {
 }
 
 /// Deletes that follow each other closely.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Series {
     /// It ends with the latest delete.
     period: Option<Period>,

@@ -7,9 +7,11 @@
 //! | Which history does a cluster write? | `succession` |
 //! | May a process store its cluster's next state in that history? | `intent` |
 //! | Which history does a restore read, and at which revision does its cluster begin? | `choice`, `raise` |
+//! | Which histories hold the past of a running cluster? | `ancestry` |
 //! | Which base must be stored, read or verified next? | `care` |
 //! | What may be deleted? | `retention` |
 
+mod ancestry;
 mod care;
 mod catalog;
 mod choice;
@@ -26,6 +28,7 @@ mod succession;
 #[cfg(test)]
 mod catalog_test;
 
+pub use self::ancestry::Ancestor;
 pub use self::care::{Care, Work};
 pub use self::catalog::Catalog;
 pub use self::choice::Preference;

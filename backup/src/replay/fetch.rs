@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 
 use anyhow::{Context, Result, ensure};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use jiff::Timestamp;
+use raftery_client::Selection;
 use raftery_etcd_file::EtcdFile;
 use raftery_proto::imports::Users;
 
@@ -16,10 +17,6 @@ use crate::fault::Fault;
 use crate::format::{self, Continuity, Fingerprint, Header, Piece};
 use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
 use crate::workplace::{Unit, Workplace};
-
-/// Objects that are requested ahead take at most so much memory, unless one is larger.
-const AHEAD_BYTES_MAX: u64 = 32 << 20;
-const AHEAD_OBJECTS_MAX: u64 = 32;
 
 /// All that a restore needs.
 pub(crate) struct Fetched {
@@ -31,6 +28,8 @@ pub(crate) struct Fetched {
     pub(super) lease_ttls: HashMap<i64, i64>,
     pub(crate) base_stamp: AuthStamp,
     pub(crate) users: Users,
+    /// If it is set, all other keys are left out.
+    pub(crate) selection: Option<Selection>,
     pub(crate) revision: i64,
     /// When that revision arrived, or the base began to.
     pub(crate) time: Timestamp,
@@ -40,13 +39,21 @@ pub(crate) struct Fetched {
     pub(crate) is_next_late: bool,
 }
 
+/// Takes the revisions after a base, oldest first.
+pub(crate) trait Pieces: Send + 'static {
+    /// Objects that are requested ahead take at most so much memory, unless one is larger.
+    const AHEAD_BYTES_MAX: u64;
+
+    fn push(&mut self, place: &Workplace, piece: &Piece) -> Result<()>;
+}
+
 /// Collects the revisions up to a moment.
-struct Collector {
+pub(crate) struct Collector<P> {
     moment: Moment,
-    file: BufWriter<File>,
-    base_revision: i64,
+    pieces: P,
+    pub(crate) base_revision: i64,
     /// The newest collected revision.
-    revision: i64,
+    pub(crate) revision: i64,
     /// One for each revision after the base in the objects that were used.
     digests: Vec<u32>,
     continuity: Continuity,
@@ -54,7 +61,7 @@ struct Collector {
     unchecked_base: Option<(Name, Fingerprint)>,
     /// Whether any of the objects that were used has no fingerprint.
     lacks_fingerprint: bool,
-    time: Timestamp,
+    pub(crate) time: Timestamp,
     /// The arrival of the first revision after the moment, and whether it was late.
     next: Option<(Timestamp, bool)>,
     lease_ttls: HashMap<i64, i64>,
@@ -70,12 +77,75 @@ pub(crate) async fn fetch(
     base: Object,
     moment: Moment,
 ) -> Result<Fetched> {
-    let base_revision = base.name.kind.revision().unwrap_or_default();
     let file = bucket.get_base(place, base).await?;
+    let mut collector = collect(
+        bucket,
+        place,
+        history,
+        base,
+        moment,
+        BufWriter::new(place.file()?),
+    )
+    .await?;
+    let (base_revision, revision, is_next_late) = (
+        collector.base_revision,
+        collector.revision,
+        collector.is_next_late(),
+    );
+    collector.compact_revision = collector.compact_revision.max(file.compact_revision()?);
+    if let Some((_, point)) = history
+        .points()
+        .filter(|(at, _)| *at == revision && collector.next.is_none())
+        .last()
+    {
+        collector.add_header(&bucket.header(place, point).await?, false);
+    }
+    // Users have no revisions. Those of a revision are the last ones before the next revision.
+    let users_time = match (moment, collector.next) {
+        (Moment::Time(time), _) | (_, Some((time, _))) => time,
+        _ if revision == history.highest_revision() => Timestamp::MAX,
+        _ => collector.time,
+    };
+    let newest = collector
+        .users_names
+        .iter()
+        .rfind(|name| name.time <= users_time);
+    let of_base = file.users()?;
+    let base_stamp = stamp_of(&of_base);
+    let users = users(bucket, place, history, of_base, newest.copied()).await?;
+    collector
+        .pieces
+        .flush()
+        .with_context(|| place.cannot_write())?;
+    Ok(Fetched {
+        base: file,
+        base_revision,
+        changes: collector.pieces.into_inner()?,
+        lease_ttls: collector.lease_ttls,
+        base_stamp,
+        users,
+        revision,
+        time: collector.time,
+        compact_revision: collector.compact_revision.min(revision),
+        is_next_late,
+        selection: None,
+    })
+}
+
+/// Checks the changes that lead from `base` to a moment, and passes them to `pieces`.
+pub(crate) async fn collect<P: Pieces>(
+    bucket: &Bucket,
+    place: &Workplace,
+    history: &History,
+    base: Object,
+    moment: Moment,
+    pieces: P,
+) -> Result<Collector<P>> {
+    let base_revision = base.name.kind.revision().unwrap_or_default();
     let fingerprint = bucket.fingerprint_of(base).await?;
     let mut collector = Collector {
         moment,
-        file: BufWriter::new(place.file()?),
+        pieces,
         base_revision,
         revision: base_revision,
         digests: Vec::new(),
@@ -86,15 +156,11 @@ pub(crate) async fn fetch(
         next: None,
         lease_ttls: HashMap::new(),
         users_names: history.users().collect(),
-        compact_revision: file.compact_revision()?,
+        compact_revision: -1,
     };
     let changes = history.changes_after(base_revision, moment);
-    let sizes = || changes.iter().map(|object| object.bytes);
-    let ahead = (AHEAD_BYTES_MAX / sizes().max().unwrap_or(0).max(1)).clamp(1, AHEAD_OBJECTS_MAX);
-    let read =
-        |&object: &Object| async move { anyhow::Ok((object, bucket.get(object.name).await?)) };
-    let mut objects = stream::iter(&changes).map(read).buffered(ahead as usize);
-    let (mut done, total) = (0, sizes().sum());
+    let mut objects = std::pin::pin!(bucket.get_each(&changes, P::AHEAD_BYTES_MAX));
+    let (mut done, total) = (0, changes.iter().map(|object| object.bytes).sum());
     while let Some((Object { name, bytes, .. }, sealed)) = objects.try_next().await? {
         let keys = bucket.keys.clone();
         let add = move |place: &Workplace| {
@@ -119,43 +185,7 @@ pub(crate) async fn fetch(
         !matches!(moment, Moment::Revision(wanted) if wanted != revision),
         "the changes end at revision {revision}"
     );
-    if let Some((_, point)) = history
-        .points()
-        .filter(|(at, _)| *at == revision && collector.next.is_none())
-        .last()
-    {
-        collector.add_header(&bucket.header(place, point).await?, false);
-    }
-    // Users have no revisions. Those of a revision are the last ones before the next revision.
-    let users_time = match (moment, collector.next) {
-        (Moment::Time(time), _) | (_, Some((time, _))) => time,
-        _ if revision == history.highest_revision() => Timestamp::MAX,
-        _ => collector.time,
-    };
-    let newest = collector
-        .users_names
-        .iter()
-        .rfind(|name| name.time <= users_time);
-    let of_base = file.users()?;
-    let base_stamp = stamp_of(&of_base);
-    let users = users(bucket, place, history, of_base, newest.copied()).await?;
-    collector
-        .file
-        .flush()
-        .with_context(|| place.cannot_write())?;
-    Ok(Fetched {
-        base: file,
-        base_revision,
-        changes: collector.file.into_inner()?,
-        lease_ttls: collector.lease_ttls,
-        base_stamp,
-        users,
-        revision,
-        time: collector.time,
-        compact_revision: collector.compact_revision.min(revision),
-        is_next_late: matches!(moment, Moment::Time(_))
-            && collector.next.is_some_and(|(_, is_late)| is_late),
-    })
+    Ok(collector)
 }
 
 /// Without fingerprints, only other objects with the same revisions can show that two clusters wrote the history.
@@ -164,7 +194,7 @@ async fn compare_unused(
     place: &Workplace,
     history: &History,
     used: &[Object],
-    collector: &Collector,
+    collector: &Collector<impl Pieces>,
 ) -> Result<()> {
     let (base, end) = (collector.base_revision, collector.revision);
     let used = BTreeSet::from_iter(used.iter().map(|it| it.name));
@@ -211,7 +241,22 @@ async fn users(
     Ok(header.users.unwrap_or_default())
 }
 
-impl Collector {
+impl Pieces for BufWriter<File> {
+    const AHEAD_BYTES_MAX: u64 = 32 << 20;
+
+    fn push(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {
+        let mut frame = Vec::new();
+        format::append_frame(piece, &mut frame);
+        self.write_all(&frame).with_context(|| place.cannot_write())
+    }
+}
+
+impl<P: Pieces> Collector<P> {
+    /// Returns true if the next revision arrived after the moment, but may have been written before it.
+    pub(crate) fn is_next_late(&self) -> bool {
+        matches!(self.moment, Moment::Time(_)) && self.next.is_some_and(|(_, is_late)| is_late)
+    }
+
     fn add(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {
         let arrived = time_of(piece.arrived_unix_ms);
         if piece.number <= self.revision {
@@ -226,11 +271,7 @@ impl Collector {
             self.next.get_or_insert((arrived, piece.is_late));
             return Ok(());
         }
-        let mut frame = Vec::new();
-        format::append_frame(piece, &mut frame);
-        self.file
-            .write_all(&frame)
-            .with_context(|| place.cannot_write())?;
+        self.pieces.push(place, piece)?;
         if !piece.is_continued {
             self.revision = piece.number;
         }

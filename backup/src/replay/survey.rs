@@ -20,7 +20,7 @@ type Entry = [i64; 5];
 
 /// Two bits for each write, by its position among all writes.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     pub(super) count: usize,
     pub(super) has_visible_key: bool,
     visible: Vec<u64>,
@@ -37,7 +37,7 @@ struct Newest {
 
 impl Survey {
     /// Also checks that each write after the revision `checked_after` follows from the previous one of its key.
-    pub(super) fn of(
+    pub(crate) fn of(
         place: &Workplace,
         records: impl Iterator<Item = Result<Record>>,
         compact: i64,
@@ -73,7 +73,7 @@ impl Survey {
         Ok(survey)
     }
 
-    pub(super) fn is_visible_at_end(&self, at: usize) -> bool {
+    pub(crate) fn is_visible_at_end(&self, at: usize) -> bool {
         self.visible[at / 64] >> (at % 64) & 1 == 1
     }
 

@@ -9,6 +9,7 @@ use raftery_backup::catalog::Owner;
 use raftery_backup::name::HistoryId;
 
 use super::amounts::{duration, size};
+use super::history::SelectionArgs;
 use super::kube::KubeArgs;
 use super::time::past_time;
 use super::transfer::TargetArgs;
@@ -104,11 +105,15 @@ Examples:
     ///
     /// The restore raises the revision above all revisions in the backup, so that watchers list
     /// their keys again.
+    ///
+    /// With --prefix or --match, the snapshot file contains only the selected keys and their leases,
+    /// and no users or roles.
     #[command(after_help = "\
 Examples:
   raftery backup restore ./backup -o demo.db              writes a snapshot for etcd or Raftery
   raftery backup restore demo s3://backups/demo -n shop   restores into the RaftCluster demo
   raftery backup restore ./backup --time '2026-01-05 10:00 UTC' --endpoint http://node-1:2379
+  raftery backup restore ./backup --prefix /shop/ -o shop.db
   raftery backup restore ./backup --revision 4711 --keep-revision -o before.db")]
     Restore(Box<RestoreArgs>),
     /// Resolves a fork by choosing the history that restores use.
@@ -128,6 +133,17 @@ Examples:
   raftery backup delete s3://backups/demo --history 0001-4e55fcf0a9ef9186
   raftery backup delete ./backup --all --yes")]
     Delete(DeleteArgs),
+    /// Writes a part of a backup to standard output, for `history` and `rewind`.
+    #[command(
+        hide = true,
+        after_help = "Use `raftery history` or `raftery rewind` instead."
+    )]
+    Excerpt {
+        #[arg(help = URL_HELP)]
+        url: String,
+        /// The request, in a private format.
+        query: String,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -231,8 +247,10 @@ pub(crate) struct RestoreArgs {
     pub(crate) history: Option<HistoryId>,
     /// Keep the revision and the older values of keys. Clients that have seen a later revision then
     /// miss changes.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["prefix", "patterns"])]
     pub(crate) keep_revision: bool,
+    #[command(flatten)]
+    pub(crate) keys: SelectionArgs,
     /// Also restore changes whose hash differed from the cluster's during verification.
     #[arg(long)]
     pub(crate) accept_mismatch: bool,

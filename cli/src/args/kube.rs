@@ -15,7 +15,7 @@ pub(crate) struct ClusterArgs {
     pub(crate) kube: KubeArgs,
 }
 
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct KubeArgs {
     /// The namespace of the RaftCluster [default: the namespace of the context].
     #[arg(short, long)]

@@ -26,6 +26,11 @@ pub(super) async fn run(args: &RestoreArgs, files: &FileArgs, program: &'static 
         args.output.is_none() || !names_cluster,
         "name either a cluster or -o FILE, not both"
     );
+    ensure!(
+        args.output.is_some() || !args.keys.is_set(),
+        "--prefix and --match need -o FILE. `{program} import` loads that snapshot into a new cluster. To bring keys back \
+         in a running cluster, use `{program} rewind`"
+    );
     let bucket = shared::open(url, files, IfAbsent::Fail)?.with_owner(args.whose.owner.clone());
     match &args.output {
         Some(path) => into_file(args, files, &bucket, path).await,
@@ -60,14 +65,20 @@ async fn into_file(
         key_file.is_none() || key_file != path.canonicalize().ok(),
         "-o names the key file; choose another name for the snapshot"
     );
+    let selection = args
+        .keys
+        .is_set()
+        .then(|| args.keys.selection())
+        .transpose()?;
     let write = async |progress: &Progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;
         let file =
             PartFile::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-        let (restored, _) = restore::into_file(
+        let (restored, _) = restore::selection_into_file(
             bucket,
             &place,
             choice(args),
+            selection,
             file.appender()?,
             Appender::append,
         )

@@ -15,7 +15,7 @@ use crate::progress::Progress;
 use crate::target::Target;
 
 /// Opens a backup with its keys.
-pub(super) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
+pub(crate) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
     let keys = files.key_file.as_deref().map(Keys::load).transpose()?;
     Bucket::open(url, keys.unwrap_or_default(), if_absent).inspect(warn)
 }

@@ -1,4 +1,4 @@
-//! Lists the backup of a RaftCluster from its backup pod, which has the credentials or the volume.
+//! Reads the backup of a RaftCluster from its backup pod, which has the credentials or the volume.
 //!
 //! The command runs through a WebSocket of the API server. The first byte of a message is its channel.
 
@@ -9,7 +9,9 @@ use anyhow::{Context, Result, bail, ensure};
 use futures::StreamExt;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use raftery_backup::excerpt::Query;
 use serde_json::Value;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
@@ -17,15 +19,26 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use super::api::ClusterApi;
 use super::evidence::CLUSTER_LABEL;
 use super::forward::PROTOCOL;
+use super::resource::RaftCluster;
 use super::screen::shell_quote;
 use crate::args::{KubeArgs, Output};
 use crate::output::printable_lines;
+use crate::progress::Progress;
 
 const CONTAINER: &str = "backup";
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const RESULT: u8 = 3;
-const LIST_TIMEOUT: Duration = Duration::from_mins(10);
+/// The limit for a whole listing, and for the silence of any command.
+const TIMEOUT: Duration = Duration::from_mins(10);
+
+pub(crate) struct BackupPod {
+    api: ClusterApi,
+    name: String,
+    pub(crate) url: String,
+    /// The way to do without the pod.
+    remedy: String,
+}
 
 pub(crate) async fn list(name: &str, kube: &KubeArgs, output: Output) -> Result<()> {
     let find = async {
@@ -43,33 +56,121 @@ pub(crate) async fn list(name: &str, kube: &KubeArgs, output: Output) -> Result<
         "with the backup's credentials or volume, run `raftery backup list {}`",
         shell_quote(&backup.url)
     );
-    let selector = encode(&format!(
-        "{CLUSTER_LABEL}={name},raftery.dev/component=backup"
-    ));
-    let pods = api
-        .read("api/v1", &format!("pods?labelSelector={selector}"))
-        .await?;
-    let pods: Value = serde_json::from_str(&pods).context("cannot parse the list of pods")?;
-    let (pod, url) = (pods["items"].as_array().into_iter().flatten())
-        .find_map(name_and_url)
-        .with_context(|| format!("{cluster} has no running backup pod; {remedy}"))?;
+    let pod = BackupPod::find(api, &cluster, remedy).await?;
     let format = match output {
         Output::Table => "table",
         Output::Json => "json",
         Output::Yaml => "yaml",
     };
-    let command = ["/raftery", "backup", "list", "-o", format, "--", &url];
-    let command = command.map(encode).join("&command=");
-    let query = format!("container={CONTAINER}&stdout=true&stderr=true&command={command}");
-    let run = async {
-        let socket = api
-            .open_socket(pod, "exec", &query, PROTOCOL, &remedy)
+    let (mut listing, mut errors) = (Vec::new(), Vec::new());
+    let arguments = ["list", "-o", format, "--", &pod.url];
+    let run = pod.run(&arguments, &mut listing, |data| {
+        errors.extend_from_slice(data)
+    });
+    let result = timeout(TIMEOUT, run)
+        .await
+        .with_context(|| format!("no result within {} s", TIMEOUT.as_secs()));
+    let [listing, errors] =
+        [listing, errors].map(|it| printable_lines(&String::from_utf8_lossy(&it)));
+    if !errors.is_empty() {
+        writeln!(io::stderr(), "{}", errors.trim_end())?;
+    }
+    result
+        .flatten()
+        .with_context(|| format!("cannot list {} in pod {}", pod.url, pod.name))?;
+    Ok(writeln!(io::stdout(), "{}", listing.trim_end())?)
+}
+
+impl BackupPod {
+    /// Returns `None` if the RaftCluster has no backup.
+    pub(crate) async fn for_excerpt(name: &str, kube: &KubeArgs) -> Result<Option<Self>> {
+        let api = ClusterApi::connect(kube, false)?;
+        let cluster = api.list().await?.0.into_cluster(name)?;
+        let Some(backup) = super::backup::of(&cluster) else {
+            return Ok(None);
+        };
+        let remedy = format!(
+            "with the backup's credentials or volume, add --backup {}",
+            shell_quote(&backup.url)
+        );
+        Self::find(api, &cluster, remedy).await.map(Some)
+    }
+
+    /// Copies an excerpt to `out`, and shows the pod's progress and warnings.
+    pub(crate) async fn excerpt(
+        &self,
+        query: &Query,
+        out: &mut impl Write,
+        progress: &Progress,
+    ) -> Result<()> {
+        let Self {
+            name, url, remedy, ..
+        } = self;
+        let mut errors = Vec::new();
+        let show = |data: &[u8]| {
+            errors.extend_from_slice(data);
+            // The message of a failure comes last, and stays in the buffer.
+            while !errors.starts_with(b"raftery: ")
+                && !errors.starts_with(b"error: ")
+                && let Some(end) = errors.iter().position(|byte| *byte == b'\n')
+            {
+                progress.note(&String::from_utf8_lossy(&errors[..end]));
+                errors.drain(..=end);
+            }
+        };
+        progress.wait("Reading the backup in its pod");
+        let query = serde_json::to_string(query)?;
+        let Err(error) = self.run(&["excerpt", "--", url, &query], out, show).await else {
+            return Ok(());
+        };
+        match String::from_utf8_lossy(&errors)
+            .trim()
+            .trim_start_matches("raftery: ")
+        {
+            "" => bail!("cannot read {url} in pod {name}: {error:#}"),
+            text if text.starts_with("error: unrecognized subcommand") => bail!(
+                "pod {name} cannot read selected keys, because it is older than Raftery 0.11.0. Upgrade the \
+                 RaftCluster or, {remedy}"
+            ),
+            text => bail!("pod {name}: {text}"),
+        }
+    }
+
+    async fn find(api: ClusterApi, cluster: &RaftCluster, remedy: String) -> Result<Self> {
+        let name = &cluster.metadata.name;
+        let selector = encode(&format!(
+            "{CLUSTER_LABEL}={name},raftery.dev/component=backup"
+        ));
+        let pods = api
+            .read("api/v1", &format!("pods?labelSelector={selector}"))
             .await?;
-        let relayed = tokio::time::timeout(LIST_TIMEOUT, relay(socket)).await;
-        relayed.with_context(|| format!("no result within {} s", LIST_TIMEOUT.as_secs()))?
-    };
-    run.await
-        .with_context(|| format!("cannot list {url} in pod {pod}"))
+        let pods: Value = serde_json::from_str(&pods).context("cannot parse the list of pods")?;
+        let (pod, url) = (pods["items"].as_array().into_iter().flatten())
+            .find_map(name_and_url)
+            .with_context(|| format!("{cluster} has no running backup pod; {remedy}"))?;
+        Ok(Self {
+            api,
+            name: pod.to_owned(),
+            url,
+            remedy,
+        })
+    }
+
+    /// Runs `raftery backup` with these arguments.
+    async fn run(
+        &self,
+        arguments: &[&str],
+        out: &mut impl Write,
+        on_stderr: impl FnMut(&[u8]),
+    ) -> Result<()> {
+        let words = ["/raftery", "backup"].iter().chain(arguments);
+        let command = Vec::from_iter(words.map(|it| encode(it))).join("&command=");
+        let query = format!("container={CONTAINER}&stdout=true&stderr=true&command={command}");
+        let socket = self
+            .api
+            .open_socket(&self.name, "exec", &query, PROTOCOL, &self.remedy);
+        relay(socket.await?, out, on_stderr).await
+    }
 }
 
 /// The pod runs `backup run URL` or `backup restore URL`. Its arguments have `$$` for each `$`.
@@ -83,16 +184,24 @@ fn name_and_url(pod: &Value) -> Option<(&str, String)> {
     Some((metadata["name"].as_str()?, url.replace("$$", "$")))
 }
 
-/// Prints the output of the command once it has succeeded.
-async fn relay(socket: Upgraded) -> Result<()> {
+/// Fails unless the kubelet reports that the command has succeeded.
+async fn relay(
+    socket: Upgraded,
+    out: &mut impl Write,
+    mut on_stderr: impl FnMut(&[u8]),
+) -> Result<()> {
     let mut socket =
         WebSocketStream::from_raw_socket(TokioIo::new(socket), Role::Client, None).await;
-    let (mut output, mut errors) = (Vec::new(), Vec::new());
     let result: Value = loop {
-        match socket.next().await {
+        match timeout(TIMEOUT, socket.next())
+            .await
+            .context("the pod has stopped responding")?
+        {
             Some(Ok(Message::Binary(message))) => match &message[..] {
-                [STDOUT, data @ ..] => output.extend_from_slice(data),
-                [STDERR, data @ ..] => errors.extend_from_slice(data),
+                [STDOUT, data @ ..] => out
+                    .write_all(data)
+                    .context("cannot write to --scratch-dir")?,
+                [STDERR, data @ ..] => on_stderr(data),
                 [RESULT, data @ ..] if !data.is_empty() => break serde_json::from_slice(data)?,
                 _ => {}
             },
@@ -100,17 +209,12 @@ async fn relay(socket: Upgraded) -> Result<()> {
             Some(Err(_)) | None => bail!("the connection was closed early; run the command again"),
         }
     };
-    let [output, errors] =
-        [output, errors].map(|it| printable_lines(&String::from_utf8_lossy(&it)));
-    if !errors.is_empty() {
-        writeln!(io::stderr(), "{}", errors.trim_end())?;
-    }
     ensure!(
         result["status"] == "Success",
         "{}",
         result["message"].as_str().unwrap_or("the command failed")
     );
-    Ok(writeln!(io::stdout(), "{}", output.trim_end())?)
+    Ok(())
 }
 
 /// Encodes the value of a query parameter.

@@ -7,6 +7,7 @@ mod client_access;
 mod diagnosis;
 mod first_release;
 mod fleet;
+mod history;
 mod kv;
 mod member;
 mod mock;

@@ -12,9 +12,11 @@
 //! A position counts from its element, and leads to the key, which the value follows.
 
 mod read;
+mod scan;
 mod write;
 
 pub(crate) use self::read::{Bucket, Cursor, Database};
+pub(crate) use self::scan::Scan;
 pub(crate) use self::write::{PageWriter, TreeWriter, meta_pages};
 
 const MAGIC: u32 = 0xED0C_DAED;

@@ -24,7 +24,7 @@ const PAGE_SIZES: [u64; 8] = [
     1 << 16,
 ];
 /// bbolt doesn't split a leaf of up to four values, and etcd's values have up to 10 MiB.
-const LEAF_BYTES_MAX: u64 = 64 << 20;
+pub(super) const LEAF_BYTES_MAX: u64 = 64 << 20;
 /// The names of users are keys, and may take 4 MiB together.
 const BRANCH_BYTES_MAX: u64 = 5 << 20;
 /// Each branch has two children or more, so no file is deeper.
@@ -72,9 +72,9 @@ pub(crate) struct Cursor<'a> {
 
 /// A branch or a leaf, with its further pages.
 #[derive(Debug)]
-struct Node {
+pub(super) struct Node {
     bytes: Bytes,
-    is_leaf: bool,
+    pub(super) is_leaf: bool,
     count: usize,
     next: usize,
     /// Where the previous pair ends. Overlapping pairs would multiply the size of a file.
@@ -245,7 +245,7 @@ fn explain_start(file: &File) -> FileError {
 }
 
 impl Node {
-    fn new(bytes: Bytes) -> Option<Self> {
+    pub(super) fn new(bytes: Bytes) -> Option<Self> {
         let mut header = bytes.get(8..PAGE_HEADER_BYTES)?;
         let (flags, count) = (header.get_u16_le(), usize::from(header.get_u16_le()));
         let used = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
@@ -260,7 +260,7 @@ impl Node {
     }
 
     /// Returns the offset of the next element.
-    fn advance(&mut self) -> Option<usize> {
+    pub(super) fn advance(&mut self) -> Option<usize> {
         let at =
             (self.next < self.count).then_some(PAGE_HEADER_BYTES + self.next * ELEMENT_BYTES)?;
         self.next += 1;
@@ -268,7 +268,7 @@ impl Node {
     }
 
     /// Returns the flags, the key and the value of the leaf's element at this offset.
-    fn pair(&mut self, at: usize) -> Option<(u32, Bytes, Bytes)> {
+    pub(super) fn pair(&mut self, at: usize) -> Option<(u32, Bytes, Bytes)> {
         let mut element = &self.bytes[at..];
         let [flags, position, key_bytes, value_bytes] = [(); 4].map(|()| element.get_u32_le());
         let key = at.checked_add(position as usize)?;

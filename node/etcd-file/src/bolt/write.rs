@@ -4,7 +4,7 @@ use super::{
     BRANCH_PAGE, ELEMENT_BYTES, LEAF_PAGE, MAGIC, META_PAGE, PAGE_HEADER_BYTES, VERSION, fnv1a,
 };
 
-const PAGE_BYTES: usize = 4_096;
+pub(super) const PAGE_BYTES: usize = 4_096;
 /// Leaves of several pages waste little space, and need few entries in memory. bbolt splits a leaf when it
 /// changes it.
 const LEAF_BYTES: usize = 32 << 10;

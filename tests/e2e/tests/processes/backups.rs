@@ -14,6 +14,7 @@ mod kills;
 mod listings;
 mod model;
 mod outages;
+mod past;
 mod program;
 mod released;
 mod running;

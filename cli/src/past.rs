@@ -1,0 +1,272 @@
+//! Reads the past of some keys from a cluster and its backup, for `history` and `rewind`.
+
+mod cluster_keys;
+mod kinship;
+
+use std::rc::Rc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use raftery_backup::IfAbsent;
+use raftery_backup::catalog::Moment;
+use raftery_backup::excerpt::{self, Excerpt, Query, Wanted};
+use raftery_client::{CALL_TIMEOUT, Connection, Members, Revisions, Selection, Session, User};
+use raftery_console::{Cluster, Invocation, shell_quote};
+use raftery_proto::mvccpb::KeyValue;
+
+pub(crate) use self::cluster_keys::{PATIENCE, explain};
+use crate::args::{FileArgs, KubeArgs, SourceArgs, SubjectArgs};
+use crate::cluster::backup_pod::BackupPod;
+use crate::output::escape_key;
+use crate::progress::Progress;
+use crate::{backup, console};
+
+/// A cluster, and the way to its backup.
+pub(crate) struct Past {
+    pub(crate) session: Session,
+    members: Rc<Addresses>,
+    source: SourceArgs,
+    kube: KubeArgs,
+}
+
+/// The source of some keys.
+pub(crate) struct Origin {
+    pub(crate) revision: i64,
+    /// The URL of the backup, or `None` for the cluster.
+    pub(crate) backup: Option<String>,
+}
+
+struct Addresses {
+    cluster: Rc<dyn Cluster>,
+    all: Vec<String>,
+}
+
+impl Past {
+    /// May ask for a password.
+    pub(crate) async fn find(
+        subject: &SubjectArgs,
+        source: &SourceArgs,
+        program: &'static str,
+    ) -> Result<Self> {
+        let cluster = console::find(subject, None, program).await?;
+        let all = cluster.addresses(Vec::new());
+        ensure!(
+            !all.is_empty(),
+            "{} has no members; check it with `{program} status`",
+            cluster.title()
+        );
+        let members = Rc::new(Addresses { cluster, all });
+        Ok(Self {
+            session: Session::new(members.clone()),
+            members,
+            source: source.clone(),
+            kube: subject.kube.clone(),
+        })
+    }
+
+    /// Returns the start of a command line that reaches the same cluster.
+    pub(crate) fn command(&self, verb: &str) -> String {
+        let Invocation {
+            raft_cluster,
+            options,
+            user,
+        } = self.members.cluster.invocation();
+        let start = match raft_cluster {
+            Some(it) => format!(
+                "{} {verb} {} -n {}",
+                it.program,
+                shell_quote(&it.name),
+                shell_quote(&it.namespace)
+            ),
+            None => format!(
+                "raftery {verb}{}",
+                option("endpoint", &self.members.all.join(","))
+            ),
+        };
+        start + &options + &user.map(|it| option("user", &it)).unwrap_or_default()
+    }
+
+    /// Like [`Past::command`], with the options for these keys and the same backup.
+    pub(crate) fn command_for(&self, verb: &str, selection: &Selection) -> String {
+        let mut line = self.command(verb);
+        line.extend(
+            selection
+                .prefixes()
+                .iter()
+                .map(|it| option("prefix", &escape_key(it))),
+        );
+        // A pattern's backslashes are escapes already.
+        let pattern = |text: &str| {
+            Vec::from_iter(text.split('\\').map(|it| escape_key(it.as_bytes()))).join(r"\")
+        };
+        line.extend(selection.patterns().map(|it| option("match", &pattern(it))));
+        let SourceArgs {
+            backup,
+            history,
+            key_file,
+            scratch_dir,
+        } = &self.source;
+        line.extend(backup.iter().map(|it| option("backup", it)));
+        line.extend(history.map(|it| option("history", &it.to_string())));
+        for (name, path) in [("key-file", key_file), ("scratch-dir", scratch_dir)] {
+            line.extend(path.iter().map(|it| option(name, &it.to_string_lossy())));
+        }
+        line
+    }
+
+    pub(crate) async fn revisions(&self, selection: &Selection) -> Result<Revisions> {
+        let read = async |channel| Revisions::read(&channel, selection).await;
+        self.session
+            .call(CALL_TIMEOUT, PATIENCE, read)
+            .await
+            .map_err(|it| explain(&it))
+    }
+
+    /// Passes each selected key to `each`, in any order. The backup is read only if the cluster lacks the moment.
+    pub(crate) async fn keys_at(
+        &self,
+        selection: &Selection,
+        moment: Moment,
+        progress: &Progress,
+        each: impl FnMut(KeyValue) -> Result<()>,
+    ) -> Result<Origin> {
+        let Revisions { oldest, newest, .. } = self.revisions(selection).await?;
+        let (wanted, reason) = match moment {
+            Moment::Time(time) => (
+                Wanted::KeysAtTime(time),
+                format!(
+                    "--time needs a backup, which has the times of the revisions. Without one, find the revision with `{}`, \
+                     and use --revision",
+                    self.command_for("history", selection)
+                ),
+            ),
+            Moment::Revision(revision) if self.source.history.is_some() => (
+                Wanted::KeysAtRevision(revision),
+                "--history needs a backup".to_owned(),
+            ),
+            Moment::Revision(revision) if revision < oldest => (
+                Wanted::KeysAtRevision(revision),
+                format!(
+                    "revision {revision} has been compacted; the cluster's oldest revision is {oldest}"
+                ),
+            ),
+            Moment::Revision(_) | Moment::Latest => {
+                let revision = if let Moment::Revision(it) = moment {
+                    it
+                } else {
+                    newest
+                };
+                ensure!(
+                    revision <= newest,
+                    "revision {revision} does not exist yet; the cluster is at revision {newest}"
+                );
+                self.cluster_keys(selection, revision, progress, each)
+                    .await?;
+                return Ok(Origin {
+                    revision,
+                    backup: None,
+                });
+            }
+        };
+        let found = self.excerpt(selection, wanted, progress).await?;
+        let (url, mut excerpt) =
+            found.ok_or_else(|| anyhow!("{reason}. If there is a backup, add --backup URL"))?;
+        progress.wait("Finding the newest writes");
+        excerpt.keys(
+            &progress.workplace(self.source.scratch_dir.as_deref())?,
+            each,
+        )?;
+        Ok(Origin {
+            revision: excerpt.conclusion.revision,
+            backup: Some(url),
+        })
+    }
+
+    /// Passes the selected keys of one of the cluster's revisions to `each`, in ascending order.
+    pub(crate) async fn cluster_keys(
+        &self,
+        selection: &Selection,
+        revision: i64,
+        progress: &Progress,
+        each: impl FnMut(KeyValue) -> Result<()>,
+    ) -> Result<()> {
+        cluster_keys::read(&self.session, selection, revision, progress, each).await
+    }
+
+    /// Returns the backup's URL and the excerpt, or `None` if no backup is known.
+    pub(crate) async fn excerpt(
+        &self,
+        selection: &Selection,
+        wanted: Wanted,
+        progress: &Progress,
+    ) -> Result<Option<(String, Excerpt)>> {
+        let SourceArgs {
+            backup,
+            history,
+            key_file,
+            scratch_dir,
+        } = self.source.clone();
+        let pod = match self.members.cluster.invocation().raft_cluster {
+            Some(cluster) if backup.is_none() => {
+                BackupPod::for_excerpt(&cluster.name, &self.kube).await?
+            }
+            Some(_) | None => None,
+        };
+        let Some(url) = backup.or_else(|| Some(pod.as_ref()?.url.clone())) else {
+            return Ok(None);
+        };
+        let query = Query::new(selection, wanted, self.revisions(selection).await?, history);
+        let place = progress.workplace(scratch_dir.as_deref())?;
+        let mut file = place.file()?;
+        if let Some(pod) = pod {
+            pod.excerpt(&query, &mut file, progress).await?;
+        } else {
+            let bucket = backup::open(
+                &url,
+                &FileArgs {
+                    key_file,
+                    scratch_dir,
+                },
+                IfAbsent::Fail,
+            )?;
+            Box::pin(excerpt::write(&bucket, &place, &query, file.try_clone()?)).await?;
+        }
+        let excerpt = Excerpt::open(file)?;
+        if history.is_none() {
+            let cluster = self.revisions(selection).await?;
+            let checked =
+                kinship::check(&self.session, cluster, &excerpt.conclusion, progress).await;
+            checked.with_context(|| format!("cannot use the backup {url}"))?;
+        }
+        Ok(Some((url, excerpt)))
+    }
+}
+
+fn option(name: &str, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    format!(" --{name}{separator}{}", shell_quote(value))
+}
+
+impl Members for Addresses {
+    fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    fn name(&self, member: usize) -> String {
+        self.all[member].clone()
+    }
+
+    fn user(&self) -> Option<&User> {
+        self.cluster.user()
+    }
+
+    fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>> {
+        let address = &self.all[member];
+        let name = move |error| format!("cannot use {address}: {error:#}");
+        self.cluster
+            .connect(address)
+            .map(move |it| it.map_err(name))
+            .boxed_local()
+    }
+}
