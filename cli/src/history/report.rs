@@ -147,7 +147,15 @@ impl Report {
             );
         }
         parts.extend(deletes.into_iter().map(Row::advice));
+        if self.may_begin_within_delete() {
+            parts.push("The first mass delete may have begun before this list. Its earlier keys need an earlier --revision.".to_owned());
+        }
         parts.join("\n\n")
+    }
+
+    fn may_begin_within_delete(&self) -> bool {
+        let is_gradual = |it: &Row| it.mass_delete && it.first_revision < it.last_revision;
+        self.periods.first().is_some_and(is_gradual)
     }
 
     fn describe(&self, span: &Span) -> String {
