@@ -17,7 +17,7 @@ use crate::replay::{Pieces, collect};
 use crate::restore::around_faults;
 use crate::workplace::{Unit, Workplace};
 
-const PART_BYTES: u64 = 4 << 20;
+const PART_BYTES: u64 = 2 << 20;
 
 pub(super) async fn write(
     bucket: &Bucket,

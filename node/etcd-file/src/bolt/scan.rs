@@ -64,14 +64,15 @@ impl<R: Read> Scan<R> {
     }
 
     fn read_node(&mut self) -> io::Result<Node> {
-        let mut bytes = vec![0; PAGE_BYTES];
-        self.read(&mut bytes)?;
-        let further_pages = u64::from((&bytes[PAGE_HEADER_BYTES - 4..]).get_u32_le());
+        let mut first = [0; PAGE_BYTES];
+        self.read(&mut first)?;
+        let further_pages = u64::from((&first[PAGE_HEADER_BYTES - 4..]).get_u32_le());
         let length = (1 + further_pages) * PAGE_BYTES as u64;
         if length > LEAF_BYTES_MAX {
             return Err(malformed());
         }
-        bytes.resize(length as usize, 0);
+        let mut bytes = vec![0; length as usize];
+        bytes[..PAGE_BYTES].copy_from_slice(&first);
         self.read(&mut bytes[PAGE_BYTES..])?;
         Node::new(bytes.into()).ok_or_else(malformed)
     }
