@@ -1,5 +1,6 @@
 //! `backup`: the recovery point and the memory of a continuous backup, and what it costs the cluster.
 
+mod rewind;
 mod runner;
 
 use std::collections::HashMap;
@@ -36,6 +37,12 @@ const FULL_LOAD_TIME: Duration = Duration::from_secs(10);
 pub(crate) async fn backup(args: BackupArgs) -> Result<ExitCode> {
     let progress = Progress::start();
     let programs = Programs::new(args.paths.clone())?;
+    if args.rewind {
+        progress.print(&format!("writing and backing up {} keys", args.size.keys));
+        let (cluster, ..) = filled_cluster(&args, &programs, args.size.keys).await?;
+        rewind::measure(&args, &programs, &cluster).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut lines = Vec::new();
     for keys in [args.size.keys, 10 * args.size.keys] {
         progress.print(&format!("{keys} keys, {} puts a second", args.rate));

@@ -408,6 +408,9 @@ pub(crate) struct BackupArgs {
     pub(crate) raftery: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) size: LoadSize,
+    /// Measure instead how long `raftery rewind` takes for 1,000 of the keys, from the cluster and from the backup
+    #[arg(long)]
+    pub(crate) rewind: bool,
     /// Puts per second while the recovery point and the memory are measured
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) rate: u32,

@@ -17,6 +17,7 @@ mod login;
 mod member;
 mod moving;
 mod node;
+mod rewind;
 mod status;
 mod subject;
 mod time;
@@ -49,6 +50,7 @@ pub(crate) use self::login::LoginArgs;
 pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
+pub(crate) use self::rewind::RewindArgs;
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{
@@ -233,6 +235,7 @@ Examples:
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
     Backup(BackupArgs),
+    Rewind(Box<RewindArgs>),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
     /// Saves the client certificates of a RaftCluster, and prints the environment variables for

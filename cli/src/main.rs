@@ -30,6 +30,7 @@ mod output;
 mod part_file;
 mod progress;
 mod renamed;
+mod rewind;
 mod snapshot;
 mod status;
 mod subject;
@@ -84,6 +85,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
         Command::Backup(args) => backup::run(args, program).await,
+        Command::Rewind(args) => rewind::run(&args, program).await,
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),

@@ -1,5 +1,6 @@
 //! Runs `raftery backup run` with a new directory as its destination.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct BackupProcess {
     pub(super) process: Process,
+    pub(super) destination: PathBuf,
     status_url: String,
     _directory: TempDir,
 }
@@ -31,23 +33,19 @@ impl BackupProcess {
     ) -> Result<Self> {
         let directory = tempfile::tempdir_in(programs.directory())?;
         let address = format!("127.0.0.1:{}", free_port());
-        let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCDCTL_") {
-                command.env_remove(name);
-            }
-        }
+let destination = std::path::absolute(directory.path().join("backup"))?;
+let mut command = raftery(args, programs, cluster)?;
         command
             .args(["backup", "run"])
-            .arg(std::path::absolute(directory.path().join("backup"))?);
+            .arg(&destination);
         command
             .args(["--interval=10s", "--listen", &address])
             .args(flags);
         command.arg("--scratch-dir").arg(directory.path());
-        command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
         Ok(Self {
             process: Process::start("the backup", &command, &directory.path().join("log"))?,
-            status_url: format!("http://{address}/status"),
+destination,
+status_url: format!("http://{address}/status"),
             _directory: directory,
         })
     }
@@ -75,4 +73,17 @@ impl BackupProcess {
         let what = format!("the backup's status has {field}");
         wait::until(&what, START_TIMEOUT, has_value).await.map(drop)
     }
+}
+
+/// Returns a command for this cluster, whatever the environment names.
+pub(super) fn raftery(args: &BackupArgs, programs: &Programs, cluster: &Cluster) -> Result<Command> {
+        let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("ETCDCTL_") {
+                command.env_remove(name);
+            }
+        }
+command.env_remove("RAFTERY_ENDPOINT");
+        command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
+Ok(command)
 }

@@ -51,6 +51,7 @@ mod quota;
 mod range_stream;
 mod releases;
 mod reset;
+mod rewind;
 mod rollback;
 mod rot;
 mod settings;

@@ -1,0 +1,7 @@
+//! `raftery rewind` on Raftery and on etcd.
+
+mod faults;
+mod fixture;
+mod kubernetes;
+mod previews;
+mod relay;
