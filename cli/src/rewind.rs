@@ -23,7 +23,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jiff::Timestamp;
-use raftery_backup::Moment;
+use raftery_backup::catalog::Moment;
 use raftery_client::signals;
 use raftery_console::shell_quote;
 
@@ -52,7 +52,9 @@ pub(crate) async fn run(args: &RewindArgs, program: &'static str) -> Result<bool
         past: Past::find(&args.subject, &args.source, program).await?,
         advice: None,
     };
-    let work = Progress::during(async |progress| signals::cancelling(Box::pin(rewind.run(progress))).await);
+    let work = Progress::during(async |progress| {
+        signals::cancelling(Box::pin(rewind.run(progress))).await
+    });
     work.await.map_err(|error| match rewind.advice {
         Some(advice) => anyhow!("{error:#}\n{advice}"),
         None => error,
@@ -73,7 +75,9 @@ impl Rewind<'_> {
         progress.finish();
         screen::preview(&plan, args)?;
         if plan.entries.is_empty() {
-            say("There is nothing to rewind. If you expected keys, check the selection and the revision with `raftery history`.");
+            say(
+                "There is nothing to rewind. If you expected keys, check the selection and the revision with `raftery history`.",
+            );
             return Ok(true);
         }
         let pending = plan.pending().len();
@@ -83,8 +87,14 @@ impl Rewind<'_> {
         // The history may be gone by the time that a failed check passes, so the plan is saved in that case too.
         if let Some(unsaved) = unsaved.filter(|_| !args.dry_run || args.plan.is_some()) {
             unsaved.save(&plan, &self.path)?;
-            say(&format!("Saved the plan, which contains the values, as {}", self.path.display()));
-            self.advice = Some(format!("No key was changed. {}", self.hint("apply the plan", "resume")));
+            say(&format!(
+                "Saved the plan, which contains the values, as {}",
+                self.path.display()
+            ));
+            self.advice = Some(format!(
+                "No key was changed. {}",
+                self.hint("apply the plan", "resume")
+            ));
         }
         checked?;
         if args.dry_run {
@@ -99,11 +109,17 @@ impl Rewind<'_> {
         let (past, selection) = (&self.past, self.args.selection.selection()?);
         let mut draft = Draft::create(&self.path, self.args.exact)?;
         let cluster = past.revisions(&selection).await?;
-        let then = past.keys_at(&selection, moment, progress, |it| draft.add_past(&it)).await?;
+        let then = past
+            .keys_at(&selection, moment, progress, |it| draft.add_past(&it))
+            .await?;
         if let Some(backup) = &then.backup {
             progress.note(&format!("Read revision {} from {backup}.", then.revision));
         }
-        let now = past.keys_at(&selection, Moment::Latest, progress, |it| draft.add_present(&it)).await?;
+        let now = past
+            .keys_at(&selection, Moment::Latest, progress, |it| {
+                draft.add_present(&it)
+            })
+            .await?;
         let summary = &mut draft.summary;
         (summary.cluster_id, summary.lineage) = (cluster.cluster_id, cluster.lineage);
         (summary.past_revision, summary.preview_revision) = (then.revision, now.revision);
@@ -150,7 +166,10 @@ impl Rewind<'_> {
 
     fn hint(&self, purpose: &str, flag: &str) -> String {
         let path = shell_quote(&self.path.to_string_lossy());
-        format!("To {purpose}, run:\n  {} --{flag} {path}", self.past.command("rewind"))
+        format!(
+            "To {purpose}, run:\n  {} --{flag} {path}",
+            self.past.command("rewind")
+        )
     }
 }
 
@@ -158,10 +177,15 @@ impl Rewind<'_> {
 fn plan_path(args: &RewindArgs) -> Result<PathBuf> {
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
     let name = format!("rewind-{time}-{}.plan", std::process::id());
-    let path = match [&args.resume, &args.undo, &args.plan].into_iter().flatten().next() {
+    let path = match [&args.resume, &args.undo, &args.plan]
+        .into_iter()
+        .flatten()
+        .next()
+    {
         Some(path) => path.clone(),
         None if args.dry_run => std::env::temp_dir().join(name),
         None => name.into(),
     };
-    std::path::absolute(path).context("cannot find the current directory; name the plan by its absolute path")
+    std::path::absolute(path)
+        .context("cannot find the current directory; name the plan by its absolute path")
 }

@@ -18,7 +18,11 @@ const PREFIX: &str = "bench/00000";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Prints a line for each round from the cluster, and then for each round from the backup.
-pub(super) async fn measure(args: &BackupArgs, programs: &Programs, cluster: &Cluster) -> Result<()> {
+pub(super) async fn measure(
+    args: &BackupArgs,
+    programs: &Programs,
+    cluster: &Cluster,
+) -> Result<()> {
     let mut backup = BackupProcess::start(args, programs, cluster, &[])?;
     backup.wait_for("verifiedAt").await?;
     backup.process.kill()?;
@@ -38,14 +42,18 @@ pub(super) async fn measure(args: &BackupArgs, programs: &Programs, cluster: &Cl
         for _ in 0..args.rounds {
             run(&mut command(format!("del {PREFIX} --prefix"))?.into()).await?;
             let directory = tempfile::tempdir_in(programs.directory())?;
-            let mut rewind = command(format!("rewind --prefix {PREFIX} --revision {revision} --yes"))?;
+            let mut rewind = command(format!(
+                "rewind --prefix {PREFIX} --revision {revision} --yes"
+            ))?;
             rewind.arg("--plan").arg(directory.path().join("plan"));
             if source == "backup" {
                 rewind.arg("--backup").arg(&backup.destination);
                 rewind.arg("--scratch-dir").arg(directory.path());
             }
             let (seconds, mib) = time(&rewind, &directory.path().join("log")).await?;
-            println!("1000 keys from a {source} of {megabytes} MB: {seconds:.1} s, at most {mib} MiB");
+            println!(
+                "1000 keys from a {source} of {megabytes} MB: {seconds:.1} s, at most {mib} MiB"
+            );
         }
     }
     Ok(())
@@ -60,6 +68,9 @@ async fn time(rewind: &Command, log: &Path) -> Result<(f64, u64)> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let output = process.output();
-    ensure!(output.contains("Rewound 1000 of 1000"), "the rewind did not return 1000 keys: {output}");
+    ensure!(
+        output.contains("Rewound 1000 of 1000"),
+        "the rewind did not return 1000 keys: {output}"
+    );
     Ok((began.elapsed().as_secs_f64(), mib))
 }

@@ -33,19 +33,17 @@ impl BackupProcess {
     ) -> Result<Self> {
         let directory = tempfile::tempdir_in(programs.directory())?;
         let address = format!("127.0.0.1:{}", free_port());
-let destination = std::path::absolute(directory.path().join("backup"))?;
-let mut command = raftery(args, programs, cluster)?;
-        command
-            .args(["backup", "run"])
-            .arg(&destination);
+        let destination = std::path::absolute(directory.path().join("backup"))?;
+        let mut command = raftery(args, programs, cluster)?;
+        command.args(["backup", "run"]).arg(&destination);
         command
             .args(["--interval=10s", "--listen", &address])
             .args(flags);
         command.arg("--scratch-dir").arg(directory.path());
         Ok(Self {
             process: Process::start("the backup", &command, &directory.path().join("log"))?,
-destination,
-status_url: format!("http://{address}/status"),
+            destination,
+            status_url: format!("http://{address}/status"),
             _directory: directory,
         })
     }
@@ -76,14 +74,18 @@ status_url: format!("http://{address}/status"),
 }
 
 /// Returns a command for this cluster, whatever the environment names.
-pub(super) fn raftery(args: &BackupArgs, programs: &Programs, cluster: &Cluster) -> Result<Command> {
-        let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCDCTL_") {
-                command.env_remove(name);
-            }
+pub(super) fn raftery(
+    args: &BackupArgs,
+    programs: &Programs,
+    cluster: &Cluster,
+) -> Result<Command> {
+    let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("ETCDCTL_") {
+            command.env_remove(name);
         }
-command.env_remove("RAFTERY_ENDPOINT");
-        command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
-Ok(command)
+    }
+    command.env_remove("RAFTERY_ENDPOINT");
+    command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
+    Ok(command)
 }

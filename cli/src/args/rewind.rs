@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use jiff::Timestamp;
-use raftery_backup::Moment;
+use raftery_backup::catalog::Moment;
 
 use super::console::SubjectArgs;
 use super::history::{SelectionArgs, SourceArgs};

@@ -15,7 +15,9 @@ use tonic::{Code, Status};
 
 use super::key_state::Side;
 use super::plan::{Entry, Plan};
-use super::requests::{OUTAGE_MAX, REQUEST_TIMEOUT, explain, guarded_write, is_too_large, operation, send};
+use super::requests::{
+    OUTAGE_MAX, REQUEST_TIMEOUT, explain, guarded_write, is_too_large, operation, send,
+};
 use crate::output::{count, escape_key, format_bytes};
 use crate::progress::{Progress, Unit};
 
@@ -38,7 +40,12 @@ async fn check_permissions(session: &Session, plan: &Plan, progress: &Progress) 
     let keys = Vec::from_iter(plan.pending().into_iter().map(|at| &plan.entries[at].key));
     let (mut done, mut step) = (0, PROBE_KEYS_MAX);
     while let Some(batch) = keys[done..].chunks(step).next() {
-        progress.report("Checking the permissions", Unit::Steps, done as u64, keys.len() as u64);
+        progress.report(
+            "Checking the permissions",
+            Unit::Steps,
+            done as u64,
+            keys.len() as u64,
+        );
         let mut txn = guarded_write(batch[0], IMPOSSIBLE_REVISION, None);
         txn.success = Vec::from_iter(batch.iter().map(|&key| operation(key.clone(), None)));
         match probe(session, &txn).await {
@@ -60,10 +67,19 @@ async fn check_space(session: &Session, plan: &Plan) -> Result<()> {
     if needed == 0 {
         return Ok(());
     }
-    let status = async |it| Ok(MaintenanceClient::new(it).status(StatusRequest {}).await?.into_inner());
+    let status = async |it| {
+        Ok(MaintenanceClient::new(it)
+            .status(StatusRequest {})
+            .await?
+            .into_inner())
+    };
     let status = read_if_offered(session, status).await?;
     let is_full = status.errors.iter().any(|it| it.contains("NOSPACE"));
-    let free = if is_full { 0 } else { (status.db_size_quota - status.db_size_in_use).max(0) };
+    let free = if is_full {
+        0
+    } else {
+        (status.db_size_quota - status.db_size_in_use).max(0)
+    };
     // etcd reports its quota only since 3.6.
     ensure!(
         needed.cast_signed() <= free || (status.db_size_quota <= 0 && !is_full),
@@ -74,10 +90,19 @@ async fn check_space(session: &Session, plan: &Plan) -> Result<()> {
     );
     let mut prefix = entries[0].key.clone();
     for entry in &entries {
-        prefix.truncate(prefix.iter().zip(&entry.key).take_while(|(a, b)| a == b).count());
+        prefix.truncate(
+            prefix
+                .iter()
+                .zip(&entry.key)
+                .take_while(|(a, b)| a == b)
+                .count(),
+        );
     }
     let list = async |channel| {
-        let request = ListRequest { prefix: prefix.clone(), limit: 0 };
+        let request = ListRequest {
+            prefix: prefix.clone(),
+            limit: 0,
+        };
         let client = QuotasClient::new(channel);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(client.list(request).await?.into_inner())
@@ -91,7 +116,10 @@ fn check_quota(usage: &RuleUsage, entries: &[&Entry]) -> Result<()> {
     let Some(rule) = &usage.rule else {
         return Ok(());
     };
-    let used = usage.prefixes.iter().map(|it| (&it.prefix[..], (it.bytes, it.keys)));
+    let used = usage
+        .prefixes
+        .iter()
+        .map(|it| (&it.prefix[..], (it.bytes, it.keys)));
     let mut used: HashMap<_, _> = used.collect();
     let [bytes_max, keys_max] = [rule.bytes_max, rule.keys_max].map(|it| it.unwrap_or(u64::MAX));
     let mut full = None;
@@ -146,15 +174,25 @@ async fn mark_too_large(session: &Session, plan: &mut Plan) -> Result<()> {
         new.max(old.filter(|_| !is_undo))
     };
     let mut pending = plan.pending();
-    pending.sort_by_key(|at| 2 * plan.entries[*at].key.len() + value_bytes(&plan.entries[*at]).unwrap_or(0));
+    pending.sort_by_key(|at| {
+        2 * plan.entries[*at].key.len() + value_bytes(&plan.entries[*at]).unwrap_or(0)
+    });
     while let Some(at) = pending.pop() {
         let entry = &mut plan.entries[at];
         let value = value_bytes(entry).map(|bytes| vec![0; bytes].into());
-        match probe(session, &guarded_write(&entry.key, IMPOSSIBLE_REVISION, value)).await {
+        match probe(
+            session,
+            &guarded_write(&entry.key, IMPOSSIBLE_REVISION, value),
+        )
+        .await
+        {
             Err(status) if is_too_large(&status) => entry.is_too_large = true,
             // The plan's deletes may free the space that the probe lacks.
             Err(status) if !status.message().contains("space exceeded") => {
-                return Err(explain(&format!("write {}", escape_key(&entry.key)), &status));
+                return Err(explain(
+                    &format!("write {}", escape_key(&entry.key)),
+                    &status,
+                ));
             }
             Ok(()) | Err(_) => break,
         }
@@ -173,7 +211,9 @@ async fn read_if_offered<T: Default>(
     read: impl AsyncFn(Authorized) -> Result<T, Status>,
 ) -> Result<T> {
     match session.call(REQUEST_TIMEOUT, OUTAGE_MAX, read).await {
-        Err(status) if status.code() == Code::Unimplemented || is_denial(&status) => Ok(T::default()),
+        Err(status) if status.code() == Code::Unimplemented || is_denial(&status) => {
+            Ok(T::default())
+        }
         response => response.map_err(|status| explain("read the quotas", &status)),
     }
 }

@@ -96,10 +96,18 @@ impl Draft {
         self.append(&Record::Summary(summary))?;
         let (file, part) = self.part.into_parts();
         let plan = Plan::load(file, &self.path, Side::Past);
-        Ok((plan.with_context(|| cannot_write(&self.path))?, Unsaved(part)))
+        Ok((
+            plan.with_context(|| cannot_write(&self.path))?,
+            Unsaved(part),
+        ))
     }
 
-    fn compare(&mut self, key: Bytes, past: Option<&PastKey>, present: Option<&KeyValue>) -> Result<()> {
+    fn compare(
+        &mut self,
+        key: Bytes,
+        past: Option<&PastKey>,
+        present: Option<&KeyValue>,
+    ) -> Result<()> {
         let past_value = past.map(|it| self.read_past(it)).transpose()?;
         let values = [present.map(|it| it.value.clone()), past_value];
         if values[0] == values[1] {
@@ -155,5 +163,8 @@ fn is_terminating_namespace(value: &[u8]) -> bool {
 }
 
 fn cannot_write(path: &Path) -> String {
-    format!("cannot write the plan {} (--plan chooses another place)", path.display())
+    format!(
+        "cannot write the plan {} (--plan chooses another place)",
+        path.display()
+    )
 }

@@ -159,7 +159,8 @@ mod tests {
             state.sent_after = Some(10);
             // After a kill, the same events are replayed again.
             for _ in 0..2 {
-                state = (events.iter()).fold(state, |it, event| it.after_event(event, Some(b"old")));
+                state =
+                    (events.iter()).fold(state, |it, event| it.after_event(event, Some(b"old")));
                 let writes = [Side::Past, Side::Preview].map(|goal| state.needs_write(goal));
                 assert_eq!(writes, expected, "{events:?}");
             }

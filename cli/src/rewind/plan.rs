@@ -77,7 +77,9 @@ impl Plan {
                     end = next;
                 }
                 Some((Record::Summary(summary), next)) => break (summary, next),
-                _ => bail!("it is incomplete at offset {end}; use a copy of it, or start a new rewind"),
+                _ => bail!(
+                    "it is incomplete at offset {end}; use a copy of it, or start a new rewind"
+                ),
             }
         };
         let mut plan = Self {

@@ -33,7 +33,10 @@ fn a_plan_of_version_1_can_be_undone() {
     ];
     assert_eq!(Vec::from_iter(writes), expected);
     assert_eq!(plan.unanswered(), plan.pending()[..1]);
-    assert_eq!((plan.summary.past_revision, plan.summary.preview_revision), (3, 6));
+    assert_eq!(
+        (plan.summary.past_revision, plan.summary.preview_revision),
+        (3, 6)
+    );
     assert_eq!(plan.summary.patterns, ["/other/*"]);
     assert!(plan.is_undo_started);
 }

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use raftery_client::{Authorized, Change, LONG_CALL_TIMEOUT, Revisions, Selection, Session, is_compacted, replay};
+use raftery_client::{
+    Authorized, LONG_CALL_TIMEOUT, Revisions, Selection, Session, is_compacted, replay_pairs,
+};
 use raftery_proto::mvccpb::KeyValue;
 use tonic::Status;
 
@@ -28,14 +30,20 @@ struct Writes {
 }
 
 /// Afterwards, the plan reflects all acknowledged writes, and is durable.
-pub(super) async fn catch_up(session: &Session, plan: &mut Plan, progress: &Progress) -> Result<()> {
+pub(super) async fn catch_up(
+    session: &Session,
+    plan: &mut Plan,
+    progress: &Progress,
+) -> Result<()> {
     let selection = Selection::new(plan.summary.prefixes.clone(), &plan.summary.patterns)?;
     let mut compactions = 0;
     let (revisions, found) = loop {
         let revisions = verify_cluster(session, plan, &selection).await?;
         let read = async |channel| read_writes(&channel, plan, &selection, revisions).await;
         match session.call(LONG_CALL_TIMEOUT, OUTAGE_MAX, read).await {
-            Err(status) if is_compacted(&status) && compactions < COMPACTIONS_MAX => compactions += 1,
+            Err(status) if is_compacted(&status) && compactions < COMPACTIONS_MAX => {
+                compactions += 1
+            }
             found => break (revisions, found.map_err(|it| explain(WHAT, &it))?),
         }
     };
@@ -59,7 +67,11 @@ pub(super) async fn catch_up(session: &Session, plan: &mut Plan, progress: &Prog
     plan.sync()
 }
 
-async fn verify_cluster(session: &Session, plan: &Plan, selection: &Selection) -> Result<Revisions> {
+async fn verify_cluster(
+    session: &Session,
+    plan: &Plan,
+    selection: &Selection,
+) -> Result<Revisions> {
     let read = async |channel| Revisions::read(&channel, selection).await;
     let found = session.call(REQUEST_TIMEOUT, OUTAGE_MAX, read).await;
     let found = found.map_err(|status| explain(WHAT, &status))?;
@@ -75,7 +87,8 @@ async fn verify_cluster(session: &Session, plan: &Plan, selection: &Selection) -
     let written = plan.entries.iter().map(|it| it.state.revision);
     let lineages = found.lineage.zip(summary.lineage);
     ensure!(
-        found.newest >= written.fold(plan.replayed_revision, i64::max) && lineages.is_none_or(|(a, b)| a == b),
+        found.newest >= written.fold(plan.replayed_revision, i64::max)
+            && lineages.is_none_or(|(a, b)| a == b),
         "the cluster has been restored, recovered or emptied since the preview, so the plan's revisions are no longer \
          valid. Start a new rewind"
     );
@@ -89,36 +102,37 @@ async fn read_writes(
     Revisions { oldest, newest, .. }: Revisions,
 ) -> Result<BTreeMap<usize, Writes>, Status> {
     let mut found = BTreeMap::<usize, Writes>::new();
-    let get = async |at: usize, revision| get_at(channel, plan.entries[at].key.clone(), revision).await;
     // The key's oldest readable state stands for its compacted events.
     for at in plan.unanswered() {
         let state = plan.entries[at].state;
         if oldest > plan.replayed_revision && Some(oldest) > state.sent_after {
-            let pair = get(at, oldest).await?;
+            let pair = get_at(channel, plan.entries[at].key.clone(), oldest).await?;
             if pair.version > 0 || state.expected_mod_revision() > 0 {
-                found.entry(at).or_default().candidate = Some(pair).filter(|it| it.mod_revision != state.revision);
+                found.entry(at).or_default().candidate =
+                    Some(pair).filter(|it| it.mod_revision != state.revision);
             }
         }
     }
-    let mut candidates = BTreeMap::new();
-    let note = |Change { key, revision, .. }| {
+    let note = |event: KeyValue| {
+        let revision = event.mod_revision;
         let is_unknown = |at: &usize| plan.entries[*at].state.revision != revision;
-        let Some(at) = plan.position(&key).filter(is_unknown) else {
+        let Some(at) = plan.position(&event.key).filter(is_unknown) else {
             return;
         };
         let writes = found.entry(at).or_default();
-        if plan.entries[at].state.sent_after.is_none_or(|it| revision <= it) {
+        if plan.entries[at]
+            .state
+            .sent_after
+            .is_none_or(|it| revision <= it)
+        {
             writes.earlier = revision;
-        } else if writes.candidate.is_some() || candidates.contains_key(&at) {
+        } else if writes.candidate.is_some() {
             writes.later = revision;
         } else {
-            candidates.insert(at, revision);
+            writes.candidate = Some(event);
         }
     };
     let first = oldest.max(plan.replayed_revision) + 1;
-    replay(channel, selection, first..=newest, note).await?;
-    for (at, revision) in candidates {
-        found.entry(at).or_default().candidate = Some(get(at, revision).await?);
-    }
+    replay_pairs(channel, selection, first..=newest, note).await?;
     Ok(found)
 }

@@ -38,10 +38,19 @@ pub(super) fn guarded_write(key: &Bytes, mod_revision: i64, value: Option<Bytes>
 
 pub(super) fn operation(key: Bytes, value: Option<Bytes>) -> RequestOp {
     let request = match value {
-        Some(value) => Request::RequestPut(PutRequest { key, value, ..PutRequest::default() }),
-        None => Request::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }),
+        Some(value) => Request::RequestPut(PutRequest {
+            key,
+            value,
+            ..PutRequest::default()
+        }),
+        None => Request::RequestDeleteRange(DeleteRangeRequest {
+            key,
+            ..DeleteRangeRequest::default()
+        }),
     };
-    RequestOp { request: Some(request) }
+    RequestOp {
+        request: Some(request),
+    }
 }
 
 /// A session would repeat a request that has failed for space or size, so these errors get another code.
@@ -61,11 +70,22 @@ pub(super) async fn send(channel: Authorized, txn: &TxnRequest) -> Result<TxnRes
 }
 
 /// Reads one key at a revision. A missing key is returned like the event of a delete in that revision.
-pub(super) async fn get_at(channel: &Authorized, key: Bytes, revision: i64) -> Result<KeyValue, Status> {
-    let request = RangeRequest { key, revision, ..RangeRequest::default() };
+pub(super) async fn get_at(
+    channel: &Authorized,
+    key: Bytes,
+    revision: i64,
+) -> Result<KeyValue, Status> {
+    let request = RangeRequest {
+        key,
+        revision,
+        ..RangeRequest::default()
+    };
     let mut client = KvClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let pair = client.range(request).await?.into_inner().kvs.pop();
-    Ok(pair.unwrap_or_else(|| KeyValue { mod_revision: revision, ..KeyValue::default() }))
+    Ok(pair.unwrap_or_else(|| KeyValue {
+        mod_revision: revision,
+        ..KeyValue::default()
+    }))
 }
 
 pub(super) fn is_too_large(status: &Status) -> bool {

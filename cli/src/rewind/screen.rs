@@ -22,7 +22,11 @@ pub(super) fn say(text: &str) {
 pub(super) fn preview(plan: &Plan, args: &RewindArgs) -> Result<()> {
     let summary = &plan.summary;
     let mut counts = [0; ACTIONS.len()];
-    let listed_max = if args.dry_run { usize::MAX } else { LISTED_KEYS_MAX };
+    let listed_max = if args.dry_run {
+        usize::MAX
+    } else {
+        LISTED_KEYS_MAX
+    };
     for at in plan.pending() {
         let action = match plan.entries[at].sizes() {
             [None, _] => 0,
@@ -55,24 +59,34 @@ pub(super) fn preview(plan: &Plan, args: &RewindArgs) -> Result<()> {
         "{title} to revision {}: {create} to create, {update} to update, {delete} to delete.",
         summary.past_revision
     ));
-    let skipped = plan.select(|it| it.is_too_large || it.state.is_conflict(plan.goal)).len();
+    let skipped = plan
+        .select(|it| it.is_too_large || it.state.is_conflict(plan.goal))
+        .len();
     if skipped > 0 {
-        say(&format!("Skipping {} because of conflicts or size.", keys(skipped)));
+        say(&format!(
+            "Skipping {} because of conflicts or size.",
+            keys(skipped)
+        ));
     }
     if plan.goal == Side::Past {
         describe_selection(summary);
     }
     if summary.has_kubernetes_objects {
-        say("These keys hold Kubernetes objects. Let any deletion finish, and stop kube-controller-manager and other\n\
+        say(
+            "These keys hold Kubernetes objects. Let any deletion finish, and stop kube-controller-manager and other\n\
              controllers until this command ends, or they will replace objects. The API server can keep running.\n\
-             Volumes and other resources outside the store do not return.");
+             Volumes and other resources outside the store do not return.",
+        );
     }
     Ok(())
 }
 
 fn describe_selection(summary: &Summary) {
     if summary.leased_keys > 0 {
-        say(&format!("Skipping {} with a lease.", count(summary.leased_keys, "key")));
+        say(&format!(
+            "Skipping {} with a lease.",
+            count(summary.leased_keys, "key")
+        ));
     }
     if summary.changed_keys + summary.new_keys > 0 {
         say(&format!(
@@ -100,7 +114,10 @@ pub(super) async fn confirm(pending: usize) -> Result<()> {
     let (sender, answer) = tokio::sync::oneshot::channel();
     std::thread::spawn(|| sender.send(io::stdin().lines().next()));
     let answer = answer.await?.transpose()?.unwrap_or_default();
-    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "cancelled; no key was changed");
+    ensure!(
+        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"),
+        "cancelled; no key was changed"
+    );
     Ok(())
 }
 
@@ -109,7 +126,10 @@ pub(super) fn list_skipped(plan: &Plan) -> usize {
     let conflicts = plan.select(|it| it.state.is_conflict(plan.goal) && !it.is_too_large);
     list(plan, "conflict", &conflicts);
     if !conflicts.is_empty() {
-        say(&format!("Other clients have written {} since the preview. Their writes are kept.", keys(conflicts.len())));
+        say(&format!(
+            "Other clients have written {} since the preview. Their writes are kept.",
+            keys(conflicts.len())
+        ));
     }
     let large = plan.select(|it| it.is_too_large);
     list(plan, "too large", &large);
@@ -126,18 +146,27 @@ pub(super) fn list_skipped(plan: &Plan) -> usize {
 /// Counts the keys of all runs. Returns false if any was skipped.
 pub(super) fn result(plan: &Plan) -> bool {
     let skipped = list_skipped(plan);
-    let done = plan.select(|it| it.state.side == plan.goal && it.state.revision > plan.summary.preview_revision);
+    let done = plan.select(|it| {
+        it.state.side == plan.goal && it.state.revision > plan.summary.preview_revision
+    });
     let verb = match plan.goal {
         Side::Past => "Rewound",
         Side::Preview => "Restored",
     };
-    say(&format!("{verb} {} of {}.", done.len(), keys(done.len() + skipped)));
+    say(&format!(
+        "{verb} {} of {}.",
+        done.len(),
+        keys(done.len() + skipped)
+    ));
     skipped == 0
 }
 
 fn list(plan: &Plan, label: &str, positions: &[usize]) {
     for at in positions {
-        say(&format!("{label:<10} {}", escape_key(&plan.entries[*at].key)));
+        say(&format!(
+            "{label:<10} {}",
+            escape_key(&plan.entries[*at].key)
+        ));
     }
 }
 

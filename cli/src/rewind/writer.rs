@@ -23,8 +23,17 @@ struct Writer<'a> {
     revision: i64,
 }
 
-pub(super) async fn write_all(session: &Session, plan: &mut Plan, progress: &Progress) -> Result<()> {
-    let mut writer = Writer { session, plan, progress, revision: 0 };
+pub(super) async fn write_all(
+    session: &Session,
+    plan: &mut Plan,
+    progress: &Progress,
+) -> Result<()> {
+    let mut writer = Writer {
+        session,
+        plan,
+        progress,
+        revision: 0,
+    };
     let mut done = 0;
     progress.wait("Reading the changes since the preview");
     loop {
@@ -69,7 +78,10 @@ impl Writer<'_> {
 
     /// Returns the failure if another attempt may succeed.
     async fn attempt(&mut self, at: usize) -> Result<Option<anyhow::Error>> {
-        let (key, state) = (self.plan.entries[at].key.clone(), self.plan.entries[at].state);
+        let (key, state) = (
+            self.plan.entries[at].key.clone(),
+            self.plan.entries[at].state,
+        );
         let [_, value] = self.plan.values(at)?;
         let is_put = value.is_some();
         let txn = guarded_write(&key, state.expected_mod_revision(), value);
@@ -78,7 +90,9 @@ impl Writer<'_> {
             let newest = self.revision.max(self.plan.replayed_revision);
             self.plan.set_sent_after(at, Some(newest))?;
         }
-        let sent = self.session.try_once(REQUEST_TIMEOUT, async |it| send(it, &txn).await);
+        let sent = self
+            .session
+            .try_once(REQUEST_TIMEOUT, async |it| send(it, &txn).await);
         let response = match sent.await {
             Ok(response) => response,
             Err(status) => {
@@ -93,9 +107,13 @@ impl Writer<'_> {
                 return Err(failure);
             }
         };
-        self.revision = response.header.context("a response has no header")?.revision;
+        self.revision = response
+            .header
+            .context("a response has no header")?
+            .revision;
         if response.succeeded {
-            self.plan.set_state(at, state.after_own_write(self.revision, is_put))?;
+            self.plan
+                .set_state(at, state.after_own_write(self.revision, is_put))?;
             // A cluster without other writers needs no replay.
             if self.revision == self.plan.replayed_revision + 1 {
                 self.plan.replayed_revision = self.revision;
@@ -107,7 +125,8 @@ impl Writer<'_> {
             self.catch_up().await?;
         }
         if self.plan.entries[at].state.side == state.side {
-            self.plan.set_state(at, state.after_foreign_write(self.revision))?;
+            self.plan
+                .set_state(at, state.after_foreign_write(self.revision))?;
         }
         Ok(None)
     }

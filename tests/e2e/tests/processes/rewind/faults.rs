@@ -52,7 +52,10 @@ impl Story {
         let past = self.shuffle_data().await?;
         let revision = self.fixture.revision().await?;
         let preview = self.shuffle_data().await?;
-        let (mut goal, mut line) = (past, format!("--prefix /app/ --revision {revision} --plan {round}"));
+        let (mut goal, mut line) = (
+            past,
+            format!("--prefix /app/ --revision {revision} --plan {round}"),
+        );
         match round % 4 {
             1 => goal.extend(preview.clone()),
             _ => line += " --exact",
@@ -75,7 +78,9 @@ impl Story {
 
     /// Returns false after a kill. Otherwise the cluster must have `goal`, except for the foreign writes.
     async fn run(&mut self, line: &str, goal: &Data) -> Result<bool> {
-        let mut process = self.fixture.spawn(&self.relay.url, &format!("{line} --yes"))?;
+        let mut process = self
+            .fixture
+            .spawn(&self.relay.url, &format!("{line} --yes"))?;
         while let Some(mut write) = self.relay.next(&mut process).await? {
             let (held, is_lost) = (write.key.clone(), self.rng.u8(..6) == 0);
             if is_lost {
@@ -83,7 +88,8 @@ impl Story {
             }
             let other = key(self.rng.usize(..KEYS));
             if let Some(key) = [&held, &other].get(self.rng.usize(..6)) {
-                self.interfere(key, goal, !self.unanswered.contains(*key)).await?;
+                self.interfere(key, goal, !self.unanswered.contains(*key))
+                    .await?;
             }
             if !is_lost {
                 write.pass().await?;
@@ -113,8 +119,16 @@ impl Story {
         }
         assert_eq!(self.fixture.data().await?, expected, "{line}: {output}");
         let conflicts = Vec::from_iter(output.lines().filter_map(|it| it.strip_prefix("conflict")));
-        ensure!(conflicts.iter().all(|it| self.foreign.contains_key(it.trim())), output);
-        ensure!(process.ended(TIMEOUT).await?.success() == conflicts.is_empty(), output);
+        ensure!(
+            conflicts
+                .iter()
+                .all(|it| self.foreign.contains_key(it.trim())),
+            output
+        );
+        ensure!(
+            process.ended(TIMEOUT).await?.success() == conflicts.is_empty(),
+            output
+        );
         Ok(true)
     }
 
@@ -140,7 +154,10 @@ async fn lose_keys(fixture: &mut Fixture) -> Result<(Data, String)> {
     for number in 0..5 {
         fixture.set(&key(number), Some("old")).await?;
     }
-    Ok((fixture.data().await?, fixture.delete_all().await? + " --plan p --yes"))
+    Ok((
+        fixture.data().await?,
+        fixture.delete_all().await? + " --plan p --yes",
+    ))
 }
 
 #[tokio::test]
@@ -149,14 +166,18 @@ async fn resume_and_undo_need_no_history() -> Outcome {
         let mut fixture = Fixture::start(program, 1, &[]).await?;
         let mut relay = Relay::to(&fixture.cluster.client_urls()[0]).await?;
         let (past, line) = lose_keys(&mut fixture).await?;
-        fixture.expect(&format!("{line} --dry-run"), 0, "--resume").await?;
+        fixture
+            .expect(&format!("{line} --dry-run"), 0, "--resume")
+            .await?;
         fixture.set(&key(4), Some("old")).await?;
         fixture.compact().await?;
         let foreign = Data::from([(key(4), "old".to_owned())]);
         for (line, code, expected) in [("--resume p -y", 1, past), ("--undo p -y", 0, foreign)] {
             let mut process = fixture.spawn(&relay.url, line)?;
             let mut write = relay.hold(&mut process, &key(2)).await?;
-            fixture.expect(line, 1, "another process is using it").await?;
+            fixture
+                .expect(line, 1, "another process is using it")
+                .await?;
             write.lose_response(&mut fixture).await?;
             process.kill()?;
             fixture.compact().await?;
@@ -180,9 +201,15 @@ async fn a_rewind_continues_after_a_failover() -> Outcome {
     write.lose_response(&mut fixture).await?;
     fixture.cluster.nodes[leader].kill()?;
     drop(write);
-    assert!(process.ended(TIMEOUT).await?.success(), "{}", process.output());
+    assert!(
+        process.ended(TIMEOUT).await?.success(),
+        "{}",
+        process.output()
+    );
     assert_eq!(fixture.data().await?, past);
-    fixture.expect("--undo p --yes", 0, "Restored 5 of 5 keys").await?;
+    fixture
+        .expect("--undo p --yes", 0, "Restored 5 of 5 keys")
+        .await?;
     assert_eq!(fixture.data().await?, Data::new());
     Ok(())
 }
@@ -208,8 +235,13 @@ async fn a_tenant_needs_write_permissions_and_renews_its_token() -> Outcome {
         let wide = "--prefix / --revision 3 --dry-run --user app:secret";
         fixture.expect(wide, 1, "permission denied").await?;
         let line = format!("{line} --user app:secret");
-        let output = fixture.expect(&line, 1, "/app/k03: etcdserver: permission denied").await?;
-        assert!(output.contains("--user app") && !output.contains("app:secret"), "{output}");
+        let output = fixture
+            .expect(&line, 1, "/app/k03: etcdserver: permission denied")
+            .await?;
+        assert!(
+            output.contains("--user app") && !output.contains("app:secret"),
+            "{output}"
+        );
         assert_eq!(run("--user=root:r get /app/ --prefix").await?.trim(), "");
 
         run("--user=root:r role grant-permission app write /app/k --prefix").await?;
@@ -217,7 +249,13 @@ async fn a_tenant_needs_write_permissions_and_renews_its_token() -> Outcome {
         let mut process = fixture.spawn(&relay.url, "--resume p --yes --user app:secret")?;
         let mut held = Some(relay.hold(&mut process, &key(2)).await?);
         // Setting the password invalidates the token.
-        let passwd = ["--user=root:r", "user", "passwd", "app", "--interactive=false"];
+        let passwd = [
+            "--user=root:r",
+            "user",
+            "passwd",
+            "app",
+            "--interactive=false",
+        ];
         etcdctl.run_with_input(&passwd, "secret\n").await?;
         let mut keys = Vec::new();
         while let Some(write) = held {
@@ -225,7 +263,11 @@ async fn a_tenant_needs_write_permissions_and_renews_its_token() -> Outcome {
             write.pass().await?;
             held = relay.next(&mut process).await?;
         }
-        assert!(process.ended(TIMEOUT).await?.success(), "{}", process.output());
+        assert!(
+            process.ended(TIMEOUT).await?.success(),
+            "{}",
+            process.output()
+        );
         assert_eq!(keys, [2, 2, 3, 4].map(key));
         run("--user=root:r auth disable").await?;
         assert_eq!(fixture.data().await?, past);

@@ -22,7 +22,11 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    pub(super) async fn start(program: Program, size: usize, flags: &[(&str, &str)]) -> Result<Self> {
+    pub(super) async fn start(
+        program: Program,
+        size: usize,
+        flags: &[(&str, &str)],
+    ) -> Result<Self> {
         println!("{program:?}");
         let mut cluster = Cluster::running(program, size)?;
         for (flag, value) in flags {
@@ -37,7 +41,9 @@ impl Fixture {
     pub(super) fn spawn(&self, endpoints: &str, line: &str) -> Result<Process> {
         let mut command = isolated(&environment::raftery()?);
         command.args(["rewind", "--endpoint", endpoints]);
-        command.args(line.split(' ')).current_dir(self.cluster.directory());
+        command
+            .args(line.split(' '))
+            .current_dir(self.cluster.directory());
         let log = self.cluster.directory().join("rewind.log");
         std::fs::write(&log, "")?;
         Process::start("raftery rewind", &command, &log)
@@ -60,9 +66,16 @@ impl Fixture {
     }
 
     pub(super) async fn data(&mut self) -> Result<Data> {
-        let response = self.client.get("/app/", Some(GetOptions::new().with_prefix())).await?;
+        let response = self
+            .client
+            .get("/app/", Some(GetOptions::new().with_prefix()))
+            .await?;
         let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
-        Ok(response.kvs().iter().map(|it| (text(it.key()), text(it.value()))).collect())
+        Ok(response
+            .kvs()
+            .iter()
+            .map(|it| (text(it.key()), text(it.value())))
+            .collect())
     }
 
     pub(super) async fn set(&mut self, key: &str, value: Option<&str>) -> Result<()> {
@@ -76,7 +89,9 @@ impl Fixture {
     /// Deletes the prefix, and returns the arguments that bring it back.
     pub(super) async fn delete_all(&mut self) -> Result<String> {
         let revision = self.revision().await?;
-        self.client.delete("/app/", Some(DeleteOptions::new().with_prefix())).await?;
+        self.client
+            .delete("/app/", Some(DeleteOptions::new().with_prefix()))
+            .await?;
         Ok(format!("--prefix /app/ --revision {revision}"))
     }
 

@@ -21,7 +21,10 @@ const PODS: usize = 30;
 #[tokio::test]
 async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
-    let (directory, urls) = (fixture.cluster.directory().to_owned(), fixture.cluster.client_urls());
+    let (directory, urls) = (
+        fixture.cluster.directory().to_owned(),
+        fixture.cluster.client_urls(),
+    );
     let server = ApiServer::start(&directory.join("api"), &urls).await?;
     let controllers = start_controllers(&server, &directory)?;
     for line in [
@@ -52,9 +55,15 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     history.args(["history", SELECTION, "--endpoint", &urls[0]]);
     let history = process::run(&mut history.into()).await?;
     println!("{history}");
-    let revision = history.split_whitespace().skip_while(|it| *it != "--revision").nth(1).unwrap();
+    let revision = history
+        .split_whitespace()
+        .skip_while(|it| *it != "--revision")
+        .nth(1)
+        .unwrap();
     let line = format!("{SELECTION} --revision {revision} --yes");
-    let output = fixture.expect(&line, 0, "stop kube-controller-manager").await?;
+    let output = fixture
+        .expect(&line, 0, "stop kube-controller-manager")
+        .await?;
     println!("{output}");
     assert!(output.contains("with a lease") && !output.contains("terminating"));
     assert_eq!(objects(&server).await?, before);
@@ -64,7 +73,10 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     let _controllers = start_controllers(&server, &directory)?;
     scale(&server, PODS + 1).await?;
     let after = objects(&server).await?;
-    assert!(after.is_superset(&before) && after.len() == before.len() + 1, "{after:#?}");
+    assert!(
+        after.is_superset(&before) && after.len() == before.len() + 1,
+        "{after:#?}"
+    );
     wait_for_added(&watch, 2 * PODS + 1).await?;
     assert_eq!(watch.exit_status()?, None);
     let metrics = kubectl(&server, "get --raw=/metrics").await?;
@@ -81,22 +93,46 @@ fn start_controllers(server: &ApiServer, directory: &Path) -> Result<Process> {
         "--leader-elect=false",
         "--secure-port=0",
     ]);
-    Process::start("kube-controller-manager", &command, &directory.join("controllers.log"))
+    Process::start(
+        "kube-controller-manager",
+        &command,
+        &directory.join("controllers.log"),
+    )
 }
 
 async fn scale(server: &ApiServer, pods: usize) -> Result<()> {
-    kubectl(server, &format!("scale deployment/web -n shop --replicas={pods}")).await?;
-    let wait = format!("wait deployment/web -n shop --for=jsonpath={{.status.replicas}}={pods} --timeout=2m");
+    kubectl(
+        server,
+        &format!("scale deployment/web -n shop --replicas={pods}"),
+    )
+    .await?;
+    let wait = format!(
+        "wait deployment/web -n shop --for=jsonpath={{.status.replicas}}={pods} --timeout=2m"
+    );
     kubectl(server, &wait).await?;
-    kubectl(server, "wait endpoints/web -n shop --for=create --timeout=2m").await.map(drop)
+    kubectl(
+        server,
+        "wait endpoints/web -n shop --for=create --timeout=2m",
+    )
+    .await
+    .map(drop)
 }
 
 async fn objects(server: &ApiServer) -> Result<BTreeSet<String>> {
     let list = kubectl(server, &format!("get {KINDS} -A -o json")).await?;
     let list: serde_json::Value = serde_json::from_str(&list)?;
-    let fields = ["/kind", "/metadata/namespace", "/metadata/name", "/metadata/uid"];
+    let fields = [
+        "/kind",
+        "/metadata/namespace",
+        "/metadata/name",
+        "/metadata/uid",
+    ];
     let items = list["items"].as_array().into_iter().flatten();
-    let names = items.map(|item| fields.map(|at| item.pointer(at).and_then(|it| it.as_str()).unwrap_or("")).join("/"));
+    let names = items.map(|item| {
+        fields
+            .map(|at| item.pointer(at).and_then(|it| it.as_str()).unwrap_or(""))
+            .join("/")
+    });
     Ok(names.filter(|it| it.contains("/shop/")).collect())
 }
 
@@ -106,7 +142,9 @@ async fn wait_for_added(watch: &Process, pods: usize) -> Result<()> {
         ensure!(added == pods, "it has reported {added} of {pods}");
         Ok(())
     };
-    wait::until("the watch reports all pods", TIMEOUT, check).await.map(drop)
+    wait::until("the watch reports all pods", TIMEOUT, check)
+        .await
+        .map(drop)
 }
 
 async fn kubectl(server: &ApiServer, line: &str) -> Result<String> {

@@ -53,7 +53,10 @@ impl Relay {
     /// Lets all writes before the one to this key pass.
     pub(super) async fn hold(&mut self, process: &mut Process, key: &str) -> Result<HeldWrite> {
         loop {
-            let write = self.next(process).await?.with_context(|| process.output())?;
+            let write = self
+                .next(process)
+                .await?
+                .with_context(|| process.output())?;
             if write.key == key {
                 return Ok(write);
             }
@@ -65,7 +68,10 @@ impl Relay {
 impl HeldWrite {
     pub(super) async fn pass(mut self) -> Result<()> {
         self.server.write_all(&self.request).await?;
-        self.release.send(self.server).ok().context("the relay has ended")
+        self.release
+            .send(self.server)
+            .ok()
+            .context("the relay has ended")
     }
 
     /// Lets the member execute the write, and discards the response, which contains the cluster's ID.
@@ -82,9 +88,16 @@ impl HeldWrite {
     }
 }
 
-async fn forward(mut client: TcpStream, address: String, writes: mpsc::Sender<HeldWrite>) -> Option<()> {
+async fn forward(
+    mut client: TcpStream,
+    address: String,
+    writes: mpsc::Sender<HeldWrite>,
+) -> Option<()> {
     let mut server = TcpStream::connect(address).await.ok()?;
-    server.set_nodelay(true).and(client.set_nodelay(true)).ok()?;
+    server
+        .set_nodelay(true)
+        .and(client.set_nodelay(true))
+        .ok()?;
     loop {
         let [mut request, mut response] = [(); 2].map(|()| Vec::with_capacity(1 << 16));
         let read = tokio::select! {
@@ -95,7 +108,15 @@ async fn forward(mut client: TcpStream, address: String, writes: mpsc::Sender<He
         client.write_all(&response).await.ok()?;
         if let Some(key) = written_key(&request) {
             let (release, released) = oneshot::channel();
-            writes.send(HeldWrite { key, request, server, release }).await.ok()?;
+            writes
+                .send(HeldWrite {
+                    key,
+                    request,
+                    server,
+                    release,
+                })
+                .await
+                .ok()?;
             server = released.await.ok()?;
         } else {
             server.write_all(&request).await.ok()?;
@@ -105,8 +126,12 @@ async fn forward(mut client: TcpStream, address: String, writes: mpsc::Sender<He
 
 /// A write names its key twice: in the compare and in the operation.
 fn written_key(request: &[u8]) -> Option<String> {
-    let mut keys = request.windows(key(0).len()).filter(|it| it.starts_with(b"/app/k"));
-    let key = keys.nth(1).filter(|_| !contains(request, IMPOSSIBLE_REVISION))?;
+    let mut keys = request
+        .windows(key(0).len())
+        .filter(|it| it.starts_with(b"/app/k"));
+    let key = keys
+        .nth(1)
+        .filter(|_| !contains(request, IMPOSSIBLE_REVISION))?;
     String::from_utf8(key.to_vec()).ok()
 }
 
