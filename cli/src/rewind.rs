@@ -35,6 +35,7 @@ use self::screen::say;
 use crate::args::RewindArgs;
 use crate::past::Past;
 use crate::progress::Progress;
+use crate::subject;
 
 struct Rewind<'a> {
     args: &'a RewindArgs,
@@ -46,6 +47,7 @@ struct Rewind<'a> {
 
 /// Returns false if keys were skipped because of conflicts or their size.
 pub(crate) async fn run(args: &RewindArgs, program: &'static str) -> Result<bool> {
+    subject::ensure_not_blank(&args.subject.node)?;
     let mut rewind = Rewind {
         args,
         path: plan_path(args)?,

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 5] = [
     ),
     (
         "Commands for any cluster, through endpoints or as a RaftCluster:",
-        "status members transfer report console usage history ledger snapshot backup import",
+        "status members transfer report console usage history rewind ledger snapshot backup import",
     ),
     (
         "Commands that need Kubernetes:",

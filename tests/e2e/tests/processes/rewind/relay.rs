@@ -8,6 +8,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::fixture::{Fixture, TIMEOUT};
 
+/// The start of a compare of the `mod_revision` of a [`key`].
+const COMPARE: &[u8] = b"\x10\x02\x1a\x08";
 /// The `mod_revision` that the checks before the first write compare with.
 const IMPOSSIBLE_REVISION: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\x7f";
 
@@ -124,15 +126,10 @@ async fn forward(
     }
 }
 
-/// A write names its key twice: in the compare and in the operation.
 fn written_key(request: &[u8]) -> Option<String> {
-    let mut keys = request
-        .windows(key(0).len())
-        .filter(|it| it.starts_with(b"/app/k"));
-    let key = keys
-        .nth(1)
-        .filter(|_| !contains(request, IMPOSSIBLE_REVISION))?;
-    String::from_utf8(key.to_vec()).ok()
+    let mut windows = request.windows(COMPARE.len() + key(0).len());
+    let key = windows.find_map(|it| it.strip_prefix(COMPARE))?;
+    (!contains(request, IMPOSSIBLE_REVISION)).then(|| key.escape_ascii().to_string())
 }
 
 fn contains(bytes: &[u8], part: &[u8]) -> bool {
