@@ -18,6 +18,7 @@ mod login;
 mod member;
 mod moving;
 mod node;
+mod rewind;
 mod status;
 mod subject;
 mod time;
@@ -51,6 +52,7 @@ pub(crate) use self::login::LoginArgs;
 pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
+pub(crate) use self::rewind::RewindArgs;
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{
@@ -236,6 +238,7 @@ Examples:
     Usage(Box<UsageArgs>),
     History(Box<HistoryArgs>),
     Backup(BackupArgs),
+    Rewind(Box<RewindArgs>),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
     /// Saves the client certificates of a RaftCluster, and prints the environment variables for

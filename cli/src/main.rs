@@ -32,6 +32,7 @@ mod part_file;
 mod past;
 mod progress;
 mod renamed;
+mod rewind;
 mod snapshot;
 mod status;
 mod subject;
@@ -86,6 +87,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
         Command::Backup(args) => backup::run(args, program).await,
+        Command::Rewind(args) => rewind::run(&args, program).await,
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
