@@ -16,10 +16,10 @@ use crate::snapshots::isolated;
 
 const SELECTION: &str = "--match=/registry/{namespaces/shop,{+([!.]),services/*,*.*/*}/shop/*}";
 const KINDS: &str = "namespaces,deployments,replicasets,pods,services,endpoints,endpointslices,configmaps,secrets,serviceaccounts";
-const PODS: usize = 30;
 
 #[tokio::test]
 async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
+    let pods = if environment::is_soak() { 500 } else { 30 };
     let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
     let (directory, urls) = (
         fixture.cluster.directory().to_owned(),
@@ -36,11 +36,8 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     ] {
         kubectl(&server, line).await?;
     }
-    scale(&server, PODS).await?;
+    scale(&server, pods).await?;
     let mut before = objects(&server).await?;
-    let watch = server.kubectl(&["get", "--raw=/api/v1/namespaces/shop/pods?watch=1"])?;
-    let mut watch = Process::start("kubectl", &watch, &directory.join("watch.log"))?;
-    wait_for_added(&watch, PODS).await?;
 
     kubectl(&server, "delete namespace shop --wait=false").await?;
     let terminating = fixture.revision().await?;
@@ -48,6 +45,12 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     kubectl(&server, "delete configmap shop -n default").await?;
     before.retain(|it| !it.starts_with("ConfigMap/default/shop/"));
     controllers.stop().await?;
+    // The watch is open once it has reported this pod.
+    kubectl(&server, "run first --image=web").await?;
+    let watch = server.kubectl(&["get", "--raw=/api/v1/pods?watch=1"])?;
+    let mut watch = Process::start("kubectl", &watch, &directory.join("watch.log"))?;
+    wait_for_added(&watch, 1).await?;
+    let terminated = terminated_watchers(&server).await?;
     let late = format!("{SELECTION} --revision {terminating} --dry-run");
     fixture.expect(&late, 0, "already terminating").await?;
 
@@ -67,20 +70,19 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     println!("{output}");
     assert!(output.contains("with a lease") && !output.contains("terminating"));
     assert_eq!(objects(&server).await?, before);
-    wait_for_added(&watch, 2 * PODS).await?;
+    wait_for_added(&watch, pods + 1).await?;
+    assert_eq!(terminated_watchers(&server).await?, terminated);
 
     // The new pod shows that the controllers have examined the namespace.
     let _controllers = start_controllers(&server, &directory)?;
-    scale(&server, PODS + 1).await?;
+    scale(&server, pods + 1).await?;
     let after = objects(&server).await?;
     assert!(
         after.is_superset(&before) && after.len() == before.len() + 1,
         "{after:#?}"
     );
-    wait_for_added(&watch, 2 * PODS + 1).await?;
+    wait_for_added(&watch, pods + 2).await?;
     assert_eq!(watch.exit_status()?, None);
-    let metrics = kubectl(&server, "get --raw=/metrics").await?;
-    assert!(!metrics.contains("apiserver_terminated_watchers_total{"));
     Ok(())
 }
 
@@ -145,6 +147,14 @@ async fn wait_for_added(watch: &Process, pods: usize) -> Result<()> {
     wait::until("the watch reports all pods", TIMEOUT, check)
         .await
         .map(drop)
+}
+
+async fn terminated_watchers(server: &ApiServer) -> Result<String> {
+    let metrics = kubectl(server, "get --raw=/metrics").await?;
+    Ok(metrics
+        .lines()
+        .filter(|it| it.starts_with("apiserver_terminated_watchers_total"))
+        .collect())
 }
 
 async fn kubectl(server: &ApiServer, line: &str) -> Result<String> {
