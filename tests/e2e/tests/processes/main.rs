@@ -52,6 +52,7 @@ mod quota;
 mod range_stream;
 mod releases;
 mod reset;
+mod rewind;
 mod rollback;
 mod rot;
 mod settings;
