@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use anyhow::Result;
 use raftery_console::text::unescape_key;
-use raftery_console::{Listing, Size};
+use raftery_console::{Listing, Quota, Size};
 
 use crate::args::UsageArgs;
 use crate::progress::Progress;
@@ -45,8 +45,12 @@ fn table(listing: &Listing) -> String {
         0 => "(total)".to_owned(),
         omitted => format!("(total, with {omitted} smaller ones)"),
     };
-    output::format_table(
+    let sizes = output::format_table(
         &["PREFIX OR KEY", "KEYS", "SIZE", "VERSIONS", "WITH HISTORY"],
         rows.chain([row(total, &listing.total)]),
-    )
+    );
+    match listing.quotas.is_empty() {
+        true => sizes,
+        false => format!("{sizes}\n\n{}", Quota::table(&listing.quotas, usize::MAX)),
+    }
 }

@@ -1,7 +1,7 @@
 // The page Data: prefixes as a tree with their sizes, or keys by name. The address names the open key in hexadecimal digits.
 
 import { bar, choices, h, note, section, shown, table } from "./dom.js";
-import { bytes, count } from "./format.js";
+import { bytes, count, toHex } from "./format.js";
 import { keyPanel } from "./key.js";
 import { keyList, showFirstPage } from "./keys.js";
 import { read, redraw } from "./source.js";
@@ -107,18 +107,6 @@ function go(event) {
     showFirstPage();
   }
   redraw();
-}
-
-/**
- * @param {string} text as the page shows keys: with `\xNN` for any byte, and a double backslash for one
- * @returns {string}
- */
-function toHex(text) {
-  /** @param {string} plain */
-  const encode = (plain) =>
-    Array.from(new TextEncoder().encode(plain), (byte) => byte.toString(16).padStart(2, "0")).join("");
-  const parts = text.split(/\\(x[0-9a-fA-F]{2}|\\)/);
-  return parts.map((part, at) => (at % 2 === 1 && part !== "\\" ? part.slice(1).toLowerCase() : encode(part))).join("");
 }
 
 /**

@@ -1,4 +1,4 @@
-// Turns numbers into text for people.
+// Turns numbers into text for people, and typed keys into digits.
 
 export const MISSING = "–";
 
@@ -98,4 +98,16 @@ export function words(reason) {
  */
 export function expiry(lease) {
   return `${duration(lease.remainingSeconds * 1e6)} of ${duration(lease.ttlSeconds * 1e6)} remaining`;
+}
+
+/**
+ * @param {string} text as the page shows keys: with `\xNN` for any byte, and a double backslash for one
+ * @returns {string}
+ */
+export function toHex(text) {
+  /** @param {string} plain */
+  const encode = (plain) =>
+    Array.from(new TextEncoder().encode(plain), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const parts = text.split(/\\(x[0-9a-fA-F]{2}|\\)/);
+  return parts.map((part, at) => (at % 2 === 1 && part !== "\\" ? part.slice(1).toLowerCase() : encode(part))).join("");
 }

@@ -1,12 +1,13 @@
 // The frame around the pages. The part of the address after `#` names the page.
 
 import { behaviourPage } from "./behaviour.js";
+import { changesPage, refreshChanges } from "./changes.js";
 import { clientsPage } from "./clients.js";
 import { dataPage } from "./data.js";
 import { h, patch, shown } from "./dom.js";
 import { manualPage } from "./manual.js";
 import { overviewPage, status } from "./overview.js";
-import { playPanel } from "./play.js";
+import { playPanel, undoPanel } from "./play.js";
 import { requestsPage } from "./requests.js";
 import { isServed, read, redraw, start } from "./source.js";
 
@@ -16,6 +17,7 @@ const PAGES = [
   ["Behaviour", behaviourPage],
   ["Requests", requestsPage],
   ["Data", dataPage],
+  ["Changes", changesPage],
   ["Clients", clientsPage],
 ];
 /** @type {typeof PAGES} Findings link to these pages, and the navigation omits them. */
@@ -54,6 +56,7 @@ function draw() {
       { key: title, class: !isServed() && "stale" },
       !isServed() && h("p", { class: "problem" }, `${GONE.title}. ${GONE.text}`),
       reading.answer?.isPlayground && (page === overviewPage || page === behaviourPage) && playPanel(reading.answer),
+      reading.answer?.isPlayground && page === changesPage && undoPanel(refreshChanges),
       reading.answer ? page(reading.answer, detail) : shown(reading, () => null),
     ),
   ]);

@@ -4,6 +4,7 @@ import { bar, h, note, records, section } from "./dom.js";
 import { bytes, count, counted, day, duration, MISSING, rounded, signed, withLocalTimes, words } from "./format.js";
 import { runbookLink } from "./manual.js";
 import { REQUEST_MICROS_MAX, SYNC_MICROS_MAX } from "./plots.js";
+import { quotaSection } from "./quotas.js";
 
 /** Each level has a sign of its own, so that colour isn't the only difference. */
 const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
@@ -14,7 +15,7 @@ const ABOVE_BUCKETS = 2 ** 32 - 1;
  * @param {Overview} overview
  * @returns {Content}
  */
-export function overviewPage({ writes, findings, members, storage, backup }) {
+export function overviewPage({ writes, findings, members, storage, quotas, backup }) {
   const headings = [
     "Member",
     "Role",
@@ -80,6 +81,7 @@ export function overviewPage({ writes, findings, members, storage, backup }) {
       section("Database size", storage ? size(storage) : note("Unknown.")),
       section("Backup", finding(backup ?? unknown)),
     ),
+    quotaSection(quotas),
   ];
 }
 

@@ -42,15 +42,30 @@ export function playPanel({ members }) {
 }
 
 /**
- * @param {string} text
- * @param {string} command
+ * @param {() => void} done is called after each command
  * @returns {Tag}
  */
-function button(text, command) {
+export function undoPanel(done) {
+  const buttons = [button("Delete /shop/products/", "delete", done), button("Undo", "undo", done)];
+  return h(
+    "section",
+    { class: "play" },
+    h("div", { class: "controls" }, h("h2", {}, "Playground"), buttons),
+    h("div", { role: "status" }, note(Date.now() < said.untilMs ? said.text : "Delete a prefix, and get it back.")),
+  );
+}
+
+/**
+ * @param {string} text
+ * @param {string} command
+ * @param {() => void} done
+ * @returns {Tag}
+ */
+function button(text, command, done = redraw) {
   const onclick = async () => {
     const { answer, problem } = /** @type {Reading<Played>} */ (await send(JSON.stringify({ ask: "play", command })));
     said = { text: answer?.text ?? problem ?? "", untilMs: Date.now() + SAID_MS };
-    redraw();
+    done();
   };
   return h("button", { key: text, type: "button", onclick }, text);
 }

@@ -44,11 +44,21 @@ interface StorageSizes {
   revision: number;
 }
 
+interface Quota {
+  name: string;
+  bytesMax: number | null;
+  keysMax: number | null;
+  isCounting: boolean;
+  fullest: { prefix: string; bytes: number; keys: number; percent: number }[];
+  count: number;
+}
+
 interface Overview {
   title: string;
   writes: Finding;
   members: MemberRow[];
   storage: StorageSizes | null;
+  quotas: Quota[];
   backup: Finding | null;
   findings: Finding[];
   isPlayground: boolean;
@@ -162,6 +172,36 @@ interface Value {
   isEscaped: boolean;
 }
 
+interface ChangeBar {
+  firstRevision: string;
+  atMs: number | null;
+  puts: number;
+  deletes: number;
+  beginsMassDelete: boolean;
+}
+
+interface ChangePeriod {
+  firstRevision: string;
+  lastRevision: string;
+  atMs: number | null;
+  prefix: string;
+  created: number;
+  updated: number;
+  deleted: number;
+  isMassDelete: boolean;
+  hasLostPuts: boolean;
+  command: string | null;
+}
+
+interface Changes {
+  after: string;
+  until: string;
+  hasEarlier: boolean;
+  isComplete: boolean;
+  bars: ChangeBar[];
+  periods: ChangePeriod[];
+}
+
 interface ClientName {
   user: string;
   address: string;
@@ -213,6 +253,7 @@ interface Answers {
   keys: Keys;
   history: KeyHistory;
   value: Value;
+  changes: Changes;
   clients: Clients;
   requests: Requests;
   manual: Content;

@@ -37,6 +37,8 @@ pub enum Step<'a> {
     Watch,
     /// Discards the history before this revision.
     Compact(i64),
+    /// Brings back the keys that had this prefix, which is escaped text, at this revision.
+    Rewind(&'a str, i64),
     /// Saves a snapshot into this file.
     SaveSnapshot(&'a str),
     /// Saves the data of the member with this name into this file.
@@ -54,6 +56,13 @@ impl Invocation {
             Step::ShowUsage => ("usage", None),
             Step::Watch => ("status", Some("--watch".to_owned())),
             Step::Compact(revision) => ("compact", Some(revision.to_string())),
+            Step::Rewind(prefix, revision) => {
+                let prefix = shell_quote(prefix);
+                (
+                    "rewind",
+                    Some(format!("--prefix={prefix} --revision {revision}")),
+                )
+            }
             Step::SaveSnapshotOf(member, file) if self.raft_cluster.is_some() => {
                 let (file, member) = (shell_quote(file), shell_quote(member));
                 ("snapshot save", Some(format!("{file} --member {member}")))

@@ -10,6 +10,7 @@ use raftery_proto::insight as pb;
 use serde::Serialize;
 
 use crate::members::{CALL_TIMEOUT, Members, insight};
+use crate::overview::Quota;
 use crate::text::short_key;
 use crate::value::{Value, View};
 
@@ -32,6 +33,8 @@ pub struct Listing {
     pub count: u64,
     /// The size of all children.
     pub total: Size,
+    /// The quotas that apply to these keys. Only [`usage`](crate::usage) lists them.
+    pub quotas: Vec<Quota>,
 }
 
 /// A key, or all keys with the same text up to their next slash.
@@ -114,6 +117,7 @@ pub(crate) async fn usage(members: &Members, prefix: Bytes) -> Result<Listing> {
         children: rows(answer.children, &prefix),
         count: answer.count,
         total: answer.total.into(),
+        quotas: Vec::new(),
     })
 }
 

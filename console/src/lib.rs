@@ -3,6 +3,7 @@
 //! ```text
 //! browser ──> server ──> pages ──┬──> overview ─────────> members ──> the service Insight of each member
 //!                                ├──> data ─────────────> members, value
+//!                                ├──> changes ──────────> members
 //!                                ├──> clients, requests > members
 //!                                ├──> manual
 //!                                └──> ledger, evidence ─┬> members
@@ -15,6 +16,7 @@
 mod advice;
 mod archive;
 mod backup;
+mod changes;
 mod clients;
 mod cluster;
 mod data;
@@ -38,6 +40,7 @@ use std::net::Ipv4Addr;
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use tokio::net::TcpListener;
 
 pub use self::advice::{Invocation, RaftClusterName, Step, shell_quote};
@@ -49,11 +52,15 @@ pub use self::endpoints::EndpointCluster;
 use self::members::Members;
 pub use self::members::Unreachable;
 pub use self::overview::{
-    LATE_TIMER_MICROS, MemberRow, Overview, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, Storage,
-    THROTTLED_PERCENT, Vitals, format_bytes, format_duration, format_percentile,
+    LATE_TIMER_MICROS, MemberRow, Overview, Quota, QuotaFill, SLOW_REQUEST_MICROS,
+    SLOW_SYNC_MICROS, Storage, THROTTLED_PERCENT, Vitals, format_bytes, format_duration,
+    format_percentile,
 };
 use self::pages::Pages;
 pub use self::play::{Play, Played};
+
+/// [`usage`] lists as many prefixes of each quota as it lists children.
+const USAGE_PREFIXES_MAX: u32 = 200;
 
 /// A console that has reached its cluster.
 pub struct Console {
@@ -137,7 +144,7 @@ impl Monitor {
     /// If the cluster can't be reached, or refuses the user.
     pub async fn start(cluster: Rc<dyn Cluster>) -> Result<Self> {
         let members = Members::reach(cluster).await?;
-        members.poll_rest().await;
+        tokio::join!(members.poll_rest(), members.poll_quotas());
         Ok(Self(members))
     }
 
@@ -159,11 +166,15 @@ impl Monitor {
 /// If the cluster can't be reached, or refuses the user.
 pub async fn usage(cluster: Rc<dyn Cluster>, prefix: Option<&[u8]>) -> Result<Listing> {
     let members = Members::reach(cluster).await?;
-    let mut listing = data::usage(&members, prefix.unwrap_or_default().to_vec().into()).await?;
+    let named = Bytes::copy_from_slice(prefix.unwrap_or_default());
+    let mut listing = data::usage(&members, named.clone()).await?;
     while let (None, 1, [only]) = (prefix, listing.count, &listing.children[..])
         && only.is_prefix
     {
         listing = data::usage(&members, hex::decode(&only.hex)?.into()).await?;
     }
+    let quotas = members.list_quotas(named, USAGE_PREFIXES_MAX).await;
+    listing.quotas = quotas.context("cannot list the quotas")?;
+    listing.quotas.retain(|it| prefix.is_none() || it.count > 0);
     Ok(listing)
 }

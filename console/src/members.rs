@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -15,11 +16,13 @@ use raftery_behaviour::MemberId;
 use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
+use raftery_proto::quotas::ListRequest;
+use raftery_proto::quotas::quotas_client::QuotasClient;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::cluster::{Cluster, Supervision};
-use crate::overview::{Contact, Sightings};
+use crate::overview::{Contact, Quota, Sightings};
 use crate::served::Served;
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,6 +31,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const STRAGGLERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
+const QUOTAS_PERIOD: Duration = Duration::from_secs(2);
+/// The diagnosis lists this many prefixes of each quota.
+const QUOTA_PREFIXES_MAX: u32 = 10;
 /// A password that a member has refused is sent again only after this time.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 const OTHER_CLUSTER: &str = "it belongs to another cluster";
@@ -61,6 +67,7 @@ pub(crate) struct Members {
     names: RefCell<BTreeMap<u64, String>>,
     pub(crate) served: RefCell<Served>,
     supervision: RefCell<Supervision>,
+    quotas: RefCell<Result<Vec<Quota>, String>>,
 }
 
 /// One address.
@@ -95,6 +102,7 @@ impl Members {
             is_replaced: Cell::new(false),
             names: RefCell::default(),
             served: RefCell::default(),
+            quotas: RefCell::new(Ok(Vec::new())),
         };
         let links = members.renew_links();
         let answers = members.poll_first(&links).await;
@@ -153,12 +161,39 @@ impl Members {
         join_all(links.iter().map(poll)).await;
     }
 
+    pub(crate) async fn poll_quotas(&self) {
+        let quotas = self.list_quotas(Bytes::new(), QUOTA_PREFIXES_MAX).await;
+        *self.quotas.borrow_mut() = quotas.map_err(|error| format!("{error:#}"));
+    }
+
+    /// Returns the rules, each with its fullest prefixes above and below `prefix`.
+    pub(crate) async fn list_quotas(&self, prefix: Bytes, limit: u32) -> Result<Vec<Quota>> {
+        let request = ListRequest { prefix, limit };
+        let ask = async |channel| {
+            let mut client =
+                QuotasClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            match client.list(request.clone()).await {
+                // A cluster has no rules until all its members support them.
+                Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+                answer => Ok(answer?.into_inner().rules),
+            }
+        };
+        let rules = self.ask_any(CALL_TIMEOUT, ask).await?;
+        Ok(rules.into_iter().map(Quota::from).collect())
+    }
+
     /// Asks each member again and again. One that hangs delays no other.
     pub(crate) async fn follow(self: &Rc<Self>) -> Infallible {
         let supervise = async {
             loop {
                 sleep(SUPERVISION_PERIOD).await;
                 self.supervision.replace(self.cluster.supervise().await);
+            }
+        };
+        let quotas = async {
+            loop {
+                self.poll_quotas().await;
+                sleep(QUOTAS_PERIOD).await;
             }
         };
         let poll = async {
@@ -186,6 +221,7 @@ impl Members {
         };
         tokio::select! {
             never = supervise => never,
+            never = quotas => never,
             never = poll => never,
         }
     }
@@ -202,6 +238,8 @@ impl Members {
             since_commit: self.committed_at.get().elapsed(),
             is_replaced: self.is_replaced.get(),
             supervision: self.supervision.borrow().clone(),
+            quotas: self.quotas.borrow().clone().unwrap_or_default(),
+            quotas_error: self.quotas.borrow().as_ref().err().cloned(),
             invocation: self.cluster.invocation(),
             now_unix_ms: jiff::Timestamp::now()
                 .as_millisecond()

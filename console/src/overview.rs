@@ -5,6 +5,7 @@ mod availability;
 mod conduct;
 mod data;
 mod histories;
+mod quotas;
 mod states;
 mod symptoms;
 mod vitals;
@@ -18,6 +19,7 @@ use raftery_proto::insight::{MemberResponse, Peer, Shedding};
 use serde::Serialize;
 use tonic::Status;
 
+pub use self::quotas::{Quota, QuotaFill};
 pub use self::symptoms::{
     LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
 };
@@ -37,6 +39,9 @@ pub(crate) struct Sightings {
     /// Another cluster has taken the place of the one that the console started with.
     pub(crate) is_replaced: bool,
     pub(crate) supervision: Supervision,
+    pub(crate) quotas: Vec<Quota>,
+    /// The reason why the last request for the quotas has failed.
+    pub(crate) quotas_error: Option<String>,
     pub(crate) invocation: Invocation,
     pub(crate) now_unix_ms: u64,
 }
@@ -63,6 +68,8 @@ pub struct Overview {
     pub members: Vec<MemberRow>,
     /// `None` until a member has answered.
     pub storage: Option<Storage>,
+    /// The quotas by prefix, in the order of their names.
+    pub quotas: Vec<Quota>,
     /// `None` if no backup is known.
     pub backup: Option<Finding>,
     /// The worst first.
@@ -174,6 +181,7 @@ impl Sightings {
         findings.extend(self.symptoms());
         findings.extend(current.and_then(|view| self.history_on_full_disks(view)));
         findings.extend(members.iter().flat_map(|row| self.advise(row)));
+        findings.extend(self.prefix_quotas(&writes));
         findings.extend(self.strangers(&peers));
         findings.extend(self.is_replaced.then(|| {
             let text = "The cluster that this command first connected to is gone. Another one responds now, as after a restore or a forced recovery.";
@@ -201,6 +209,7 @@ impl Sightings {
                 keys: view.keys,
                 revision: view.revision,
             }),
+            quotas: self.quotas.clone(),
             backup: self.supervision.backup.clone(),
             findings,
             best_survivor: self.best_survivor().map(own_name),
@@ -208,7 +217,7 @@ impl Sightings {
     }
 
     /// Returns the command for a step. It goes to the leader if that responds.
-    fn command(&self, step: Step<'_>) -> String {
+    pub(crate) fn command(&self, step: Step<'_>) -> String {
         match self.leader().or_else(|| self.views().next()) {
             Some(view) => self.command_for(view, step),
             None => {

@@ -16,7 +16,7 @@ use crate::members::Members;
 use crate::overview::Overview;
 use crate::play::{Play, play};
 use crate::value::View;
-use crate::{clients, data, manual, requests};
+use crate::{changes, clients, data, manual, requests};
 
 /// Keys are hexadecimal digits.
 #[derive(Debug, Deserialize)]
@@ -50,6 +50,11 @@ pub(crate) enum Question {
         view: View,
         #[serde(default)]
         reveals_secret: bool,
+    },
+    Changes {
+        hex: String,
+        span: i64,
+        until: Option<String>,
     },
     Clients,
     Requests,
@@ -131,6 +136,11 @@ impl Pages {
             } => {
                 let revision = revision.parse().context("the revision is not a number")?;
                 to_value(data::value(members, key(&hex)?, revision, view, reveals_secret).await?)
+            }
+            Question::Changes { hex, span, until } => {
+                let until = until.map(|it| it.parse()).transpose();
+                let until = until.context("the revision is not a number")?;
+                to_value(changes::changes(members, &key(&hex)?, span, until).await?)
             }
             Question::Clients => to_value(clients::clients(members).await),
             Question::Requests => to_value(requests::requests(members).await),

@@ -28,7 +28,7 @@ const LOOPBACK_HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 const TEXT: &str = "text/plain; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-const ASSETS: [(&str, &str, &str); 20] = [
+const ASSETS: [(&str, &str, &str); 22] = [
     (
         "",
         "text/html; charset=utf-8",
@@ -50,6 +50,7 @@ const ASSETS: [(&str, &str, &str); 20] = [
         SCRIPT,
         include_str!("../assets/behaviour.js"),
     ),
+    ("changes.js", SCRIPT, include_str!("../assets/changes.js")),
     ("chart.js", SCRIPT, include_str!("../assets/chart.js")),
     ("clients.js", SCRIPT, include_str!("../assets/clients.js")),
     ("data.js", SCRIPT, include_str!("../assets/data.js")),
@@ -62,6 +63,7 @@ const ASSETS: [(&str, &str, &str); 20] = [
     ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
     ("play.js", SCRIPT, include_str!("../assets/play.js")),
     ("plots.js", SCRIPT, include_str!("../assets/plots.js")),
+    ("quotas.js", SCRIPT, include_str!("../assets/quotas.js")),
     ("requests.js", SCRIPT, include_str!("../assets/requests.js")),
     ("source.js", SCRIPT, include_str!("../assets/source.js")),
     ("value.js", SCRIPT, include_str!("../assets/value.js")),

@@ -12,6 +12,8 @@ Type a command and press Enter. Without a number from 1 to 3, a fault hits the l
   freeze [N]         suspend its process
   kill [N]           kill its process
   heal [N]           remove the faults of one member, or of all
+  delete             delete all keys under /shop/products/
+  undo               bring these keys back
   status             show roles and scores
   quit               stop the members and delete their data, like Ctrl-C";
 
@@ -23,6 +25,8 @@ pub(super) enum Command {
     Harm(Fault, Option<usize>),
     /// `None` means all.
     Heal(Option<usize>),
+    Delete,
+    Undo,
     Status,
     Help,
     Quit,
@@ -33,6 +37,8 @@ impl Command {
         let line = line.to_lowercase();
         Ok(match Vec::from_iter(line.split_whitespace())[..] {
             [] => Self::Nothing,
+            ["delete"] => Self::Delete,
+            ["undo" | "rewind"] => Self::Undo,
             ["status"] => Self::Status,
             ["help" | "?"] => Self::Help,
             ["quit" | "exit" | "q"] => Self::Quit,

@@ -5,6 +5,7 @@ mod commands;
 mod load;
 mod member;
 mod news;
+mod products;
 mod relay;
 
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -21,6 +22,7 @@ pub use self::args::PlaygroundArgs;
 use self::commands::{Command, HELP};
 use self::member::{Fault, Member};
 use self::news::News;
+use self::products::Products;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -101,15 +103,17 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
         console.url(),
         urls.join(",")
     ))?;
+    let products = Products::new(&endpoints);
     tokio::select! {
         never = console.run() => match never {},
         never = load::run(&endpoints), if !args.no_load => match never {},
-        ended = converse(&console, members) => ended,
+        never = products.stock(), if !args.no_load => match never {},
+        ended = converse(&console, members, &products) => ended,
     }
 }
 
 /// Obeys the typed commands, and tells what the cluster does. Without an input, it goes on until a signal.
-async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
+async fn converse(console: &Console, members: &mut [Member], products: &Products) -> Result<()> {
     let (mut lines, mut news, mut ticks) = (typed_lines(), News::default(), interval(POLL_PERIOD));
     let (sender, mut clicks) = mpsc::channel(1);
     console.send_commands_to(sender);
@@ -119,7 +123,7 @@ async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
             Some(line) = lines.recv() => line,
             Some((line, reply)) = clicks.recv() => {
                 // The page may have been closed.
-                let _ = reply.send(obey_page(&line, console, members)?);
+                let _ = reply.send(obey_page(&line, console, members, products).await?);
                 continue;
             }
             () = sleep_until(cpu_turn) => {
@@ -134,7 +138,7 @@ async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
                 continue;
             }
         };
-        match Command::parse(&line).and_then(|command| obey(command, console, members)) {
+        match obey(&line, console, members, products).await {
             Ok(Some(answer)) if answer.is_empty() => {}
             Ok(Some(answer)) => say(&answer)?,
             Ok(None) => return Ok(()),
@@ -144,8 +148,13 @@ async fn converse(console: &Console, members: &mut [Member]) -> Result<()> {
 }
 
 /// The terminal shows the answer, too.
-fn obey_page(line: &str, console: &Console, members: &mut [Member]) -> Result<Played> {
-    let text = match Command::parse(line).and_then(|command| obey(command, console, members)) {
+async fn obey_page(
+    line: &str,
+    console: &Console,
+    members: &mut [Member],
+    products: &Products,
+) -> Result<Played> {
+    let text = match obey(line, console, members, products).await {
         Ok(answer) => answer.unwrap_or_else(|| "Type `quit` in the terminal.".to_owned()),
         Err(error) => format!("{error:#}"),
     };
@@ -157,12 +166,25 @@ fn obey_page(line: &str, console: &Console, members: &mut [Member]) -> Result<Pl
 }
 
 /// Returns the answer; `None` ends the playground.
-fn obey(command: Command, console: &Console, members: &mut [Member]) -> Result<Option<String>> {
-    let overview = console.overview();
+async fn obey(
+    line: &str,
+    console: &Console,
+    members: &mut [Member],
+    products: &Products,
+) -> Result<Option<String>> {
+    let (command, overview) = (Command::parse(line)?, console.overview());
+    if matches!(command, Command::Delete | Command::Undo) {
+        // A member with a slow CPU would otherwise stay stopped until the command has ended.
+        members
+            .iter()
+            .try_for_each(|member| member.throttle(true))?;
+    }
     Ok(Some(match command {
         Command::Nothing => String::new(),
         Command::Help => HELP.to_owned(),
         Command::Quit => return Ok(None),
+        Command::Delete => products.delete().await?,
+        Command::Undo => products.undo().await?,
         Command::Status => overview.table(),
         Command::Harm(fault, position) => {
             let leader = overview

@@ -1,6 +1,8 @@
 """Tests of the Data page: the list of keys, and the views of values."""
 
 import base64
+import json
+import tarfile
 from pathlib import Path
 
 from browser import post
@@ -110,3 +112,56 @@ def test_keys_are_paged_by_name_and_filtered(machine, browser):
     browser.shows("No key that you may read matches")
     assert browser.script("return document.querySelectorAll('main :is(img, script)').length") == 0
     assert browser.errors() == []
+
+
+def test_the_shown_command_undoes_a_mass_delete(machine, browser):
+    cluster = Cluster(machine, 1)
+    start = f"-{MARKUP} $(exit 1) `exit 1` '*"
+    for number in range(12):
+        cluster.put(start.encode() + b"\\\xff\n/%d" % number, b"value")
+    cluster.put(b"other", b"")
+    cluster.ctl("del", "--prefix", "--", start)
+    cluster.ctl("del", "other")
+    console = cluster.console()
+    browser.open(f"{console}#changes")
+    command = browser.shows("--revision 14 ", "#command")
+    marked = [(it["Prefix"], it["Deleted"]) for it in browser.rows("Periods") if "Mass delete" in it["Prefix"]]
+    assert (marked, browser.script("return document.querySelectorAll('.chart .mass').length")) == ([(start + r"\\\xff\x0a/ ▼ Mass delete", "12")], 1)
+    assert browser.script("return document.querySelectorAll('main :is(img, script)').length") == 0
+    browser.click(".command button")
+    browser.shows("Copied", ".command button")
+    page = ask(console, "changes", hex="", span=2, until="5")
+    assert (page["hasEarlier"], sum(it["created"] for it in page["periods"])) == (True, 2)
+    machine.run("bash", "-c", f"{command} --yes")
+    assert ask(console, "usage", hex="")["total"]["keys"] == 12
+    cluster.ctl("compact", "28")
+    browser.click("form button", "Show latest")
+    assert "No key with this prefix has changed" in browser.shows("Earlier revisions are compacted")
+    assert browser.errors() == []
+
+
+def test_a_full_prefix_is_shown_and_the_cluster_is_not_blamed(machine, browser):
+    cluster = Cluster(machine, 1)
+    endpoint, tenant = f"--endpoint={cluster.url}", "/<b>acme/"
+    wait_for("the rule", lambda: machine.attempt("raftery", "quota", "set", "tenants", "--prefix=/", "--each", "--keys=5", endpoint).returncode == 0)
+    for number in range(4):
+        cluster.put(f"{tenant}{number}".encode(), b"")
+    browser.open(cluster.console())
+    browser.shows("The quota tenants is 80 % full")
+    assert [(it["Prefix"], it["Keys"]) for it in browser.rows("Quotas by prefix")] == [(tenant, "4 of 5")]
+    puts = [machine.attempt("etcdctl", f"--endpoints={cluster.url}", "put", f"{tenant}{number}", "v") for number in range(4, 8)]
+    assert ["space exceeded" in it.stderr for it in puts] == [False, True, True, True]
+    browser.shows("The quota tenants is 100 % full")
+    assert browser.errors() == []
+
+    def status_with_all_puts():
+        status = json.loads(machine.run("raftery", "status", endpoint, "-o", "json"))
+        return (status["members"][0]["vitals"] or {}).get("requests", 0) >= 8 and status
+
+    status = wait_for("a sample with the refused puts", status_with_all_puts)
+    assert (status["writable"], status["members"][0]["vitals"]["failedRequests"]) == (True, 0)
+    for command in ["usage", "status"]:
+        assert any(tenant in line and "5 of 5" in line for line in machine.run("raftery", command, endpoint).splitlines())
+    assert "5 of 5" in machine.run("raftery", "report", endpoint, "--file=report.tar.gz")
+    with tarfile.open(machine.work / "report.tar.gz") as report:
+        assert [it.name for it in report if it.isfile() and b"acme" in report.extractfile(it).read()] == []

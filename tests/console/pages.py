@@ -91,6 +91,15 @@ def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
     draws_as_slow([leader])
     browser.click(".play button", "Heal all")
     draws_as_slow([])
+    browser.click("nav a", "Changes")
+    browser.click(".play button", "Delete")
+    browser.shows("--prefix=/shop/products/ --revision", "#command")
+    endpoints = f"--endpoints={playground.endpoints}"
+    machine.run("raftery", "put", endpoints, "/shop/products/007", "newer")
+    browser.click(".play button", "Undo")
+    browser.shows("Brought back", ".play")
+    values = machine.run("raftery", "get", endpoints, "--prefix", "/shop/products/", "--print-value-only").splitlines()
+    assert (len(values), values[7]) == (120, "newer")
     assert browser.errors() == []
 
 
@@ -191,6 +200,11 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     assert ask(console, "keys", prefix="", after="", contains=b"secret".hex()) == {"keys": [], "next": None}
     browser.click("button", "By name")
     assert browser.shows("shop/mine/a", ".names a") == "shop/mine/a"
+    browser.click("nav a", "Changes")
+    browser.shows("permission denied. Enter a prefix")
+    assert "permission denied" in ask(console, "changes", hex=b"shop/".hex(), span=100)["problem"]
+    browser.type("input[name=prefix]", "shop/mine/" + chromium.ENTER)
+    assert [(it["Prefix"], it["Created"]) for it in wait_for("its changes", lambda: browser.rows("Periods"))] == [("shop/mine/", "1")]
     browser.click("nav a", "Clients")
     browser.shows("Only a user with the role root")
     assert browser.errors() == []

@@ -13,7 +13,7 @@ OUTPUT = Path(sys.argv[1])
 
 
 def save_pages(browser, playground, state):
-    for page in ["overview", "behaviour", "requests", "data", "clients", "runbooks/rafterynospace"]:
+    for page in ["overview", "behaviour", "requests", "data", "changes", "clients", "runbooks/rafterynospace"]:
         browser.emulate(1280)
         browser.open("about:blank")
         browser.open(f"{playground.url}#{page}")

@@ -1,10 +1,13 @@
 //! Shows a diagnosis in a terminal and as JSON: the members, their recent figures, and the findings.
 
-use raftery_console::{Level, MemberRow, Overview, format_percentile};
+use raftery_console::{Level, MemberRow, Overview, Quota, format_percentile};
 use serde_json::{Value, json};
 
 use super::screen::{Column, Screen};
 use crate::output::{self, format_bytes};
+
+/// The status lists this many prefixes of each quota.
+const QUOTA_ROWS_MAX: usize = 3;
 
 const MEMBER: Column<MemberRow> = ("MEMBER", |m| Some(m.name.clone()));
 const ID: Column<MemberRow> = ("ID", |m| Some(m.id.to_string()));
@@ -105,6 +108,10 @@ pub(super) fn show(overview: &Overview, edit: impl Fn(&str) -> String, screen: &
         screen.section();
         screen.columns(&FIGURES, &overview.members);
     }
+    if !overview.quotas.is_empty() {
+        screen.section();
+        screen.line(&Quota::table(&overview.quotas, QUOTA_ROWS_MAX));
+    }
     screen.section();
     for finding in &overview.findings {
         let label = match finding.level {
@@ -155,6 +162,7 @@ pub(crate) fn document(overview: &Overview) -> Value {
         "bestSurvivor": overview.best_survivor,
         "backup": overview.backup,
         "storage": storage,
+        "quotas": overview.quotas,
         "members": Value::from_iter(overview.members.iter().map(member)),
         "findings": overview.findings,
     })
@@ -204,6 +212,7 @@ mod tests {
                 Step::ShowUsage,
                 Step::Watch,
                 Step::Compact(5),
+                Step::Rewind("-a/", 5),
                 Step::SaveSnapshot("a.db"),
                 Step::SaveSnapshotOf("demo-1", "a.db"),
             ] {

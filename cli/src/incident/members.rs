@@ -16,7 +16,7 @@ use raftery_proto::insight::{
 use tonic::{Code, Status};
 
 use super::dossier::{Content, Dossier};
-use super::ledger;
+use super::{ledger, redact};
 use crate::cluster::findings;
 use crate::cluster::supervised::SupervisedCluster;
 use crate::node::{get_page, within};
@@ -115,7 +115,11 @@ impl Members {
     /// Returns a unique name and the address of each member that is worth asking.
     async fn survey(&self, dossier: &mut Dossier) -> Vec<(String, String)> {
         let overview = raftery_console::overview(self.cluster()).await;
-        let overview = dossier.expect("the status of the cluster", overview);
+        let mut overview = dossier.expect("the status of the cluster", overview);
+        let quotas = overview.iter_mut().flat_map(|it| &mut it.quotas);
+        for fill in quotas.flat_map(|it| &mut it.fullest) {
+            redact::MARK.clone_into(&mut fill.prefix);
+        }
         let mut addresses = Vec::new();
         for member in overview.iter().flat_map(|it| &it.members) {
             let name = match dossier.names.values().any(|it| *it == member.name) {

@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use crate::output::printable_lines;
 
-const MARK: &str = "[redacted]";
+pub(super) const MARK: &str = "[redacted]";
 /// Fields of Kubernetes objects that have free text, prefixes of keys, or the operator's own notes.
-const PRIVATE_FIELDS: [&str; 9] = [
+const PRIVATE_FIELDS: [&str; 10] = [
     "annotations",
     "labels",
     "value",
@@ -14,6 +14,7 @@ const PRIVATE_FIELDS: [&str; 9] = [
     "command",
     "read",
     "write",
+    "prefix",
     "operator",
     "managedFields",
 ];

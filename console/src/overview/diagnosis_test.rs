@@ -7,6 +7,7 @@ use raftery_proto::insight::{
     Alarm, Certificate, Export, Failures, Process, Progress, Sample, Standing, StoredMemory,
     Verdict,
 };
+use raftery_proto::quotas::{PrefixUsage, Rule, RuleUsage};
 use serde_json::{Value, json};
 
 use super::overview_test::sightings;
@@ -26,8 +27,10 @@ enum Fault {
     Down(&'static [u64]),
     /// These fields of the backup's status change. Null means that it doesn't respond.
     Backup(Value),
+    /// A tenant has these bytes and keys. Its limits are 1,000 and 50.
+    Tenant(u64, u64),
 }
-use Fault::{Backup, Down, Members};
+use Fault::{Backup, Down, Members, Tenant};
 
 /// A busy cluster on cloud block storage, whose history fills the quota as far as compaction allows.
 fn make_healthy(view: &mut MemberResponse) {
@@ -140,6 +143,26 @@ fn restore_majority(view: &mut MemberResponse) {
     view.last_index = if view.id == 2 { 20 } else { 10 };
 }
 
+fn tenants(bytes: u64, keys: u64) -> Quota {
+    let prefix = "/`beta\x1b/".into();
+    Quota::from(RuleUsage {
+        rule: Some(Rule {
+            name: "tenants".to_owned(),
+            prefix: "/".into(),
+            each: true,
+            bytes_max: Some(1_000),
+            keys_max: Some(50),
+        }),
+        prefixes: vec![PrefixUsage {
+            prefix,
+            bytes,
+            keys,
+        }],
+        prefix_count: 3,
+        ..RuleUsage::default()
+    })
+}
+
 fn diagnose(fault: &Fault) -> Overview {
     let down = if let Down(ids) = fault { *ids } else { &[] };
     let mut seen = sightings(&Status::unavailable("connection refused"), 1, |view| {
@@ -160,6 +183,7 @@ fn diagnose(fault: &Fault) -> Overview {
     match fault {
         Backup(Value::Object(fields)) => status.as_object_mut().unwrap().extend(fields.clone()),
         Backup(_) => status = Value::Null,
+        Tenant(bytes, keys) => seen.quotas = vec![tenants(*bytes, *keys)],
         Members(_) | Down(_) => {}
     }
     let status = serde_json::from_value(status).map_err(|_| "connection refused".to_owned());
@@ -212,6 +236,9 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Members(|it| it.live_bytes = 760), "RafteryQuotaNearlyFull", ["90 % of the quota", "Current keys take 760B", USAGE]),
         (Members(|it| it.total_bytes = 960), "RafteryQuotaNearlyFull", ["96 % of the quota", "frees 660B", "`raftery compact 77 --endpoint m1`"]),
         (Members(|it| it.alarms = vec!["NOSPACE".to_owned()]), "RafteryNoSpace", ["90 % of the quota", "frees 600B", "`raftery compact 77 --endpoint m1`"]),
+        (Tenant(999, 1), "RafteryPrefixQuotaNearlyFull", ["tenants is 99 % full", "999B of 1000B", USAGE]),
+        (Tenant(100, 41), "RafteryPrefixQuotaNearlyFull", ["tenants is 82 % full", "41 of 50 keys", USAGE]),
+        (Tenant(100, 50), "RafteryPrefixQuotaFull", ["tenants is 100 % full", "New keys are rejected", USAGE]),
         (Members(|it| fill_memory(it, 160)), "RafteryMemoryNearlyFull", ["close to the memory limit", "rejected at 180Mi", USAGE]),
         (Members(|it| fill_memory(it, 180)), "RafteryMemoryFull", ["reached the memory limit", "up to 30Mi", "`raftery compact 77 --endpoint m1`"]),
         (Members(|it| { fill_memory(it, 204); it.is_open = false; }), "RafteryMemoryFull", ["reached the memory limit", "204Mi of 256Mi", "run it again"]),
@@ -327,6 +354,26 @@ fn a_healthy_cluster_has_no_warning() {
                 .all(|it| it.state.title == "Healthy")
         );
     }
+}
+
+#[test]
+fn a_full_prefix_is_no_fault_of_the_cluster() {
+    assert!(!diagnose(&Tenant(799, 39)).has_problem());
+    let overview = diagnose(&Tenant(1_010, 7));
+    assert_eq!(overview.writes.level, Level::Good);
+    assert!(
+        overview
+            .members
+            .iter()
+            .all(|it| it.state.title == "Healthy")
+    );
+    assert!(!format!("{:?}", overview.findings).contains("beta"));
+    assert_eq!(
+        Quota::table(&overview.quotas, 3),
+        r"QUOTA    PREFIX       SIZE            KEYS     FILL
+tenants  /`beta\x1b/  1010B of 1000B  7 of 50  101%
+tenants  (2 more)"
+    );
 }
 
 #[test]
