@@ -83,13 +83,19 @@ function controls(changes) {
 function summary({ after, until, hasEarlier, isComplete, bars, periods }) {
   const key = (/** @type {string} */ kind) => h("span", {}, h("i", { class: kind.toLowerCase() }), kind);
   return [
-    !isComplete && problem("Reading took too long, so the newest changes are missing. Choose fewer revisions or a longer prefix"),
+    !isComplete &&
+      problem("Reading took too long, so the newest changes are missing. Choose fewer revisions or a longer prefix"),
     periods.length > 0
       ? [chart(bars), h("p", { class: "legend" }, key("Puts"), key("Deletes"), h("span", {}, "▼ Mass delete"))]
       : isComplete && h("p", {}, "No key with this prefix has changed in this range."),
     note([
       `The page covers the changes after revision ${after}, up to revision ${until}. Times are approximate. `,
-      !hasEarlier && after !== "1" && ["Earlier revisions are compacted. ", h("code", {}, "raftery history"), " reads them from a backup."],
+      !hasEarlier &&
+        after !== "1" && [
+          "Earlier revisions are compacted. ",
+          h("code", {}, "raftery history"),
+          " reads them from a backup.",
+        ],
     ]),
   ];
 }
@@ -145,13 +151,21 @@ function rewind(period, { after, periods }) {
   const onclick = async () => {
     // The selection lets the user copy the command if the browser denies access to the clipboard.
     getSelection()?.selectAllChildren(/** @type {Element} */ (document.getElementById("command")));
-    copied = await navigator.clipboard.writeText(command).then(() => command, () => "");
+    copied = await navigator.clipboard.writeText(command).then(
+      () => command,
+      () => "",
+    );
     redraw();
   };
   const mayBeCut = after !== "1" && period === periods.at(-1);
   return section(
     "Bring back deleted keys",
-    h("div", { class: "command" }, h("pre", { id: "command", tabindex: -1 }, command), h("button", { type: "button", onclick }, copied === command ? "Copied" : "Copy")),
+    h(
+      "div",
+      { class: "command" },
+      h("pre", { id: "command", tabindex: -1 }, command),
+      h("button", { type: "button", onclick }, copied === command ? "Copied" : "Copy"),
+    ),
     note([
       `The command brings back all keys with its prefix that existed just before revision ${firstRevision} and are missing now, except those with a lease. It shows them and asks before it writes. `,
       period.hasLostPuts && "Some keys were written during the mass delete, and do not get these last values back. ",
@@ -175,13 +189,22 @@ function list(periods, open) {
       queueMicrotask(() => document.getElementById("command")?.focus());
     };
     const cells = [
-      [it.prefix ? h("span", { class: "key" }, it.prefix) : h("em", {}, "various keys"), it.isMassDelete && h("span", { class: "penalty" }, " ▼\u00a0Mass\u00a0delete")],
+      [
+        it.prefix ? h("span", { class: "key" }, it.prefix) : h("em", {}, "various keys"),
+        it.isMassDelete && h("span", { class: "penalty" }, " ▼\u00a0Mass\u00a0delete"),
+      ],
       it.atMs === null ? MISSING : clock(it.atMs),
       it.firstRevision === it.lastRevision ? it.firstRevision : `${it.firstRevision}–${it.lastRevision}`,
       ...[it.created, it.updated, it.deleted].map(count),
-      it.command ? h("button", { class: "small", type: "button", "aria-pressed": String(it === open), onclick }, "Show command") : MISSING,
+      it.command
+        ? h("button", { class: "small", type: "button", "aria-pressed": String(it === open), onclick }, "Show command")
+        : MISSING,
     ];
     return [it.firstRevision, cells];
   };
-  return records("Periods", ["Prefix", "From", "Revisions", ">Created", ">Updated", ">Deleted", "Rewind"], periods.map(row));
+  return records(
+    "Periods",
+    ["Prefix", "From", "Revisions", ">Created", ">Updated", ">Deleted", "Rewind"],
+    periods.map(row),
+  );
 }

@@ -12,7 +12,9 @@ export function quotaSection(quotas) {
   return section(
     "Quotas by prefix",
     records("Quotas by prefix", ["Quota", "Prefix", ">Size", ">Keys", "Fill"], quotas.flatMap(rows)),
-    note("These quotas count current keys and values, without history. The list contains only prefixes that you may read."),
+    note(
+      "These quotas count current keys and values, without history. The list contains only prefixes that you may read.",
+    ),
   );
 }
 
@@ -28,7 +30,11 @@ function rows({ name, bytesMax, keysMax, isCounting, fullest, count: all }) {
     h("span", { class: "key" }, it.prefix),
     amount(it.bytes, bytesMax, bytes),
     amount(it.keys, keysMax, count),
-    [`${count(it.percent)}\u00a0%`, isCounting && ", still counting", bar([it.percent >= 100 ? "full" : "live", it.percent / 100])],
+    [
+      `${count(it.percent)}\u00a0%`,
+      isCounting && ", still counting",
+      bar([it.percent >= 100 ? "full" : "live", it.percent / 100]),
+    ],
   ]);
   const empty = isCounting ? "still counting" : "no keys";
   const rest = all > fullest.length ? `${count(all - fullest.length)} more` : all === 0 && empty;

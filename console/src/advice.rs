@@ -56,6 +56,10 @@ impl Invocation {
             Step::ShowUsage => ("usage", None),
             Step::Watch => ("status", Some("--watch".to_owned())),
             Step::Compact(revision) => ("compact", Some(revision.to_string())),
+            Step::Rewind("", revision) => (
+                "rewind",
+                Some(format!("--match '**' --revision {revision}")),
+            ),
             Step::Rewind(prefix, revision) => {
                 let prefix = shell_quote(prefix);
                 (

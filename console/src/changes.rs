@@ -185,11 +185,12 @@ mod tests {
     #[test]
     fn a_command_never_selects_more_than_the_listed_prefix() {
         for (listed, shared, argument) in [
-            ("", &b"/shop/a/0"[..], "/shop/a/"),
-            ("/shop/a", b"/shop/ab", "/shop/a"),
-            ("/long/prefix", b"/long/", "/long/prefix"),
-            ("", b"-x/", "-x/"),
-            ("", b"$(a)`'\xff/b", r"'$(a)`'\'''\\'xff/'"),
+            ("", &b"/shop/a/0"[..], "--prefix=/shop/a/"),
+            ("/shop/a", b"/shop/ab", "--prefix=/shop/a"),
+            ("/long/prefix", b"/long/", "--prefix=/long/prefix"),
+            ("", b"-x/", "--prefix=-x/"),
+            ("", b"a", "--match '**'"),
+            ("", b"$(a)`'\xff/b", r"--prefix='$(a)`'\'''\\'xff/'"),
         ] {
             let period = Period {
                 first_revision: 8,
@@ -198,7 +199,7 @@ mod tests {
                 ..Period::default()
             };
             let command = row(&period, listed.as_bytes(), &Sightings::default()).command;
-            let expected = format!("raftery rewind --prefix={argument} --revision 7 --endpoint ");
+            let expected = format!("raftery rewind {argument} --revision 7 --endpoint ");
             assert_eq!(command, Some(expected));
         }
     }

@@ -40,7 +40,7 @@ pub struct QuotaFill {
     pub bytes: u64,
     /// The number of its keys.
     pub keys: u64,
-    /// The higher share of the two limits, rounded down. A limit of 0 is always reached.
+    /// The higher share of the two limits, rounded down. Any key fills a limit of 0.
     pub percent: u64,
 }
 
@@ -49,7 +49,9 @@ impl From<RuleUsage> for Quota {
         let rule = usage.rule.unwrap_or_default();
         let percent = |used: u64, max: Option<u64>| {
             max.map_or(0, |max| {
-                used.saturating_mul(100).checked_div(max).unwrap_or(100)
+                used.saturating_mul(100)
+                    .checked_div(max)
+                    .unwrap_or(100 * used.min(1))
             })
         };
         let fill = |it: &PrefixUsage| QuotaFill {
@@ -132,13 +134,17 @@ impl Sightings {
 
     fn prefix_quota(&self, quota: &Quota) -> Option<Finding> {
         let fill = quota.fullest.first()?;
-        // A limit of 0 blocks a prefix on purpose.
-        let is_block = [quota.bytes_max, quota.keys_max].contains(&Some(0));
-        if fill.percent < WARNING_PERCENT || (is_block && fill.keys == 0) {
+        if fill.percent < WARNING_PERCENT {
             return None;
         }
+        // Members reject the key that would exceed the size, so a full prefix usually stays below 100 %.
+        let with_next_key = fill.bytes + fill.bytes / fill.keys.max(1);
         let (effect, runbook) = match fill.percent {
             100.. => ("New keys are rejected there", "RafteryPrefixQuotaFull"),
+            _ if quota.bytes_max.is_some_and(|max| with_next_key > max) => (
+                "Another key of average size would be rejected there",
+                "RafteryPrefixQuotaFull",
+            ),
             _ => (
                 "A new key that exceeds the limit is rejected",
                 "RafteryPrefixQuotaNearlyFull",
