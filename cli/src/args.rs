@@ -8,6 +8,7 @@ mod console;
 mod fleet;
 mod groups;
 mod habits;
+mod history;
 mod in_place;
 mod incident;
 mod kube;
@@ -18,6 +19,7 @@ mod member;
 mod moving;
 mod node;
 mod quota;
+mod rewind;
 mod status;
 mod subject;
 mod time;
@@ -39,6 +41,7 @@ pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
 pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
+pub(crate) use self::history::{HistoryArgs, SourceArgs};
 pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
 pub(crate) use self::kube::KubeArgs;
@@ -51,6 +54,7 @@ pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::quota::{QuotaCommand, QuotaSetArgs};
+pub(crate) use self::rewind::RewindArgs;
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{
@@ -247,7 +251,9 @@ Examples:
     Console(Box<ConsoleArgs>),
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),
+    History(Box<HistoryArgs>),
     Backup(BackupArgs),
+    Rewind(Box<RewindArgs>),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
     /// Saves the client certificates of a RaftCluster, and prints the environment variables for

@@ -19,6 +19,7 @@ mod backup;
 mod cluster;
 mod console;
 mod direct;
+mod history;
 mod import;
 mod incident;
 mod kv;
@@ -28,8 +29,10 @@ mod moving;
 mod node;
 mod output;
 mod part_file;
+mod past;
 mod progress;
 mod renamed;
+mod rewind;
 mod snapshot;
 mod status;
 mod subject;
@@ -84,6 +87,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Import(args) => import::run(args, program).await.map(|()| true),
         Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
         Command::Backup(args) => backup::run(args, program).await,
+        Command::Rewind(args) => rewind::run(&args, program).await,
         Command::Move(args) => moving::run(&args).await,
         Command::Env(args) => cluster::env::run(args).await.map(|()| true),
         Command::Console(args) => console::run(*args, program).await.map(|()| true),
@@ -92,6 +96,7 @@ async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
         Command::Quota(command) => kv::quota::run(&command, program).await.map(|()| true),
         Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
         Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
+        Command::History(args) => history::run(&args, program).await.map(|()| true),
         Command::Ledger(args) => ledger::run(args, program).await,
         Command::Completion { shell } => {
             io::stdout().write_all(&Cli::completion(shell))?;
