@@ -105,7 +105,7 @@ function summary({ after, until, hasEarlier, isComplete, bars, periods }) {
  * @returns {Tag}
  */
 function chart(bars) {
-  const width = document.getElementById("canvas")?.clientWidth ?? 600;
+  const width = Math.max(2 * LEFT, document.getElementById("canvas")?.clientWidth ?? 600);
   const step = (width - LEFT) / bars.length;
   const most = Math.max(1, ...bars.map((it) => it.puts + it.deletes));
   const bottom = TOP + HEIGHT;
@@ -168,7 +168,7 @@ function rewind(period, { after, periods }) {
     ),
     note([
       `The command brings back all keys with its prefix that existed just before revision ${firstRevision} and are missing now, except those with a lease. It shows them and asks before it writes. `,
-      period.hasLostPuts && "Some keys were written during the mass delete, and do not get these last values back. ",
+      period.hasLostPuts && "A key that was written and then deleted within this period does not get that value back. ",
       mayBeCut && "The deletes may have begun before this range of revisions. ",
       period.prefix.includes("/registry/") && "For Kubernetes objects, follow docs/guides/undo.md first.",
     ]),

@@ -61,6 +61,7 @@ struct PeriodRow {
     updated: u64,
     deleted: u64,
     is_mass_delete: bool,
+    /// Keys may have been written and then deleted within the period.
     has_lost_puts: bool,
     /// `None` if no key was deleted.
     command: Option<String>,
@@ -141,7 +142,10 @@ fn row(period: &Period, listed: &[u8], sightings: &Sightings) -> PeriodRow {
         updated: period.updated,
         deleted: period.deleted,
         is_mass_delete: period.is_mass_delete,
-        has_lost_puts: period.is_mass_delete && period.has_lost_puts,
+        has_lost_puts: match period.is_mass_delete {
+            true => period.has_lost_puts,
+            false => period.created + period.updated > 0,
+        },
         command: (period.deleted > 0).then(|| in_backticks.trim_matches('`').to_owned()),
     }
 }

@@ -149,16 +149,16 @@ def test_a_full_prefix_is_shown_and_the_cluster_is_not_blamed(machine, browser):
     browser.open(cluster.console())
     browser.shows("The quota tenants is 80 % full")
     assert [(it["Prefix"], it["Keys"]) for it in browser.rows("Quotas by prefix")] == [(tenant, "4 of 5")]
-    puts = [machine.attempt("etcdctl", f"--endpoints={cluster.url}", "put", f"{tenant}{number}", "v") for number in range(4, 8)]
-    assert ["space exceeded" in it.stderr for it in puts] == [False, True, True, True]
+    cluster.put(f"{tenant}4".encode(), b"")
     browser.shows("The quota tenants is 100 % full")
     assert browser.errors() == []
 
-    def status_with_all_puts():
+    def status_with_refusals():
+        assert "space exceeded" in machine.attempt("raftery", "put", endpoint, "--command-timeout=1m", f"{tenant}5", "v").stderr
         status = json.loads(machine.run("raftery", "status", endpoint, "-o", "json"))
         return (status["members"][0]["vitals"] or {}).get("requests", 0) >= 8 and status
 
-    status = wait_for("a sample with the refused puts", status_with_all_puts)
+    status = wait_for("a sample with the refused puts", status_with_refusals)
     assert (status["writable"], status["members"][0]["vitals"]["failedRequests"]) == (True, 0)
     for command in ["usage", "status"]:
         assert any(tenant in line and "5 of 5" in line for line in machine.run("raftery", command, endpoint).splitlines())

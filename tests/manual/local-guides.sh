@@ -99,7 +99,11 @@ unset "${!ETCDCTL_@}" "${!ETCD_@}" "${!KUBERNETES_@}" RAFTERY_ENDPOINT
 # `raftery status` prefers a RaftCluster to the endpoints.
 export PATH=$RAFTERY_BIN_DIR:$PATH KUBECONFIG=$work/no-kubeconfig
 echo "initial-cluster-state: existing" > "$work/installed.yaml"
-for page in backup.md snapshots.md move-from-etcd.md json.md undo.md users.md; do
+mkdir "$work/undo.md"
+cd "$work/undo.md"
+ETCDCTL_COMMAND_TIMEOUT=1m follow undo.md
+end_servers
+for page in backup.md snapshots.md move-from-etcd.md json.md users.md; do
   mkdir "$work/$page"
   cd "$work/$page"
   follow "$page"
