@@ -5,16 +5,13 @@ use raftery_proto::quotas as pb;
 use raftery_proto::quotas::quotas_server::Quotas;
 use raftery_replica::client::Client;
 use raftery_replica::handle::Handle;
-use raftery_state::{ClusterVersion, QUOTA_PREFIX_BYTES_MAX, QuotaChange, QuotaRule, QuotaUsage};
+use raftery_state::{ClusterVersion, QuotaChange, QuotaRule, QuotaUsage};
 use raftery_store::LiveCount;
 use tonic::{Request, Response, Status};
 
 use super::large::respond;
 use super::open;
 use crate::server::unread::UnreadAnswers;
-
-/// Children are cut to this length. Otherwise a client's keys could make the status too large for the operator.
-const REPORTED_PREFIX_BYTES_MAX: usize = 2 * QUOTA_PREFIX_BYTES_MAX;
 
 pub(super) struct QuotasService(pub(super) UnreadAnswers);
 
@@ -73,7 +70,7 @@ pub(crate) fn decode_rule(rule: pb::Rule) -> QuotaRule {
 
 pub(crate) fn report(handle: &Handle, found: Vec<QuotaUsage>) -> pb::Report {
     let prefix_usage = |(prefix, used): (Bytes, LiveCount)| pb::PrefixUsage {
-        prefix: prefix.slice(..prefix.len().min(REPORTED_PREFIX_BYTES_MAX)),
+        prefix,
         bytes: used.bytes,
         keys: used.keys,
     };
