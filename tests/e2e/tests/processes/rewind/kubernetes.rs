@@ -44,7 +44,6 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     kubectl(&server, "wait --for=delete namespace/shop --timeout=2m").await?;
     kubectl(&server, "delete configmap shop -n default").await?;
     before.retain(|it| !it.starts_with("ConfigMap/default/shop/"));
-    controllers.stop().await?;
     // The watch is open once it has reported this pod.
     kubectl(&server, "run first --image=web").await?;
     let watch = server.kubectl(&["get", "--raw=/api/v1/pods?watch=1"])?;
@@ -63,12 +62,15 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
         .skip_while(|it| *it != "--revision")
         .nth(1)
         .unwrap();
-    let line = format!("{SELECTION} --revision {revision} --yes");
+    let line = format!("{SELECTION} --revision {revision} --dry-run --plan shop.plan");
     let output = fixture
         .expect(&line, 0, "stop kube-controller-manager")
         .await?;
-    println!("{output}");
     assert!(output.contains("with a lease") && !output.contains("terminating"));
+    controllers.stop().await?;
+    fixture
+        .expect("--resume shop.plan --yes", 0, "Rewound")
+        .await?;
     assert_eq!(objects(&server).await?, before);
     wait_for_added(&watch, pods + 1).await?;
     assert_eq!(terminated_watchers(&server).await?, terminated);
