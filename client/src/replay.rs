@@ -50,7 +50,7 @@ pub async fn replay(
             kind: ChangeKind::of(&pair),
             key: pair.key,
             unix_ms: None,
-        })
+        });
     };
     replay_pairs(channel, selection, revisions, each).await
 }

@@ -65,7 +65,7 @@ pub(crate) async fn list(name: &str, kube: &KubeArgs, output: Output) -> Result<
     let (mut listing, mut errors) = (Vec::new(), Vec::new());
     let arguments = ["list", "-o", format, "--", &pod.url];
     let run = pod.run(&arguments, &mut listing, |data| {
-        errors.extend_from_slice(data)
+        errors.extend_from_slice(data);
     });
     let result = timeout(TIMEOUT, run)
         .await

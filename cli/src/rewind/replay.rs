@@ -42,7 +42,7 @@ pub(super) async fn catch_up(
         let read = async |channel| read_writes(&channel, plan, &selection, revisions).await;
         match session.call(LONG_CALL_TIMEOUT, OUTAGE_MAX, read).await {
             Err(status) if is_compacted(&status) && compactions < COMPACTIONS_MAX => {
-                compactions += 1
+                compactions += 1;
             }
             found => break (revisions, found.map_err(|it| explain(WHAT, &it))?),
         }

@@ -18,6 +18,7 @@ pub struct ExportScope {
 }
 
 /// The result of [`Store::visit_for_export`].
+#[expect(clippy::large_enum_variant, reason = "an export has only one")]
 pub enum ExportVisit<F: Fs> {
     /// More keys are to be visited.
     More(ExportScope),
