@@ -96,7 +96,7 @@ pub(super) fn explain(what: &str, status: &Status) -> Error {
     if let Some(Ok(rule)) = status.metadata().get(QUOTA_TRAILER).map(|it| it.to_str()) {
         return anyhow!(
             "cannot {what}: {}\nThe write exceeds the quota of its prefix, which the rule {rule} sets. Check it with \
-             `raftery quota list`. Then delete keys below that prefix, or raise the limit.",
+             `raftery quota list`, as a user who may read the whole prefix. Then delete keys below that prefix, or raise the limit.",
             describe(status)
         );
     }

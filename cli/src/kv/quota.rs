@@ -6,6 +6,8 @@ use std::os::unix::ffi::OsStrExt;
 use anyhow::{Result, ensure};
 use raftery_client::Authorized;
 use raftery_console::text::unescape_key;
+use raftery_proto::etcdserverpb::StatusRequest;
+use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::quotas::quotas_client::QuotasClient;
 use raftery_proto::quotas::{DeleteRequest, ListRequest, PrefixUsage, Report, Rule, RuleUsage};
 use serde_json::{Value, json};
@@ -20,6 +22,9 @@ use crate::progress::Progress;
 const HEADINGS: [&str; 7] = [
     "RULE", "PREFIX", "SIZE", "MAX SIZE", "KEYS", "MAX KEYS", "USED",
 ];
+
+/// Live data above this share of the cluster's quota leaves too little history to compact.
+const OVERCOMMITTED_PERCENT: u64 = 80;
 
 /// The result as JSON and as text.
 type Outcome = (Value, String);
@@ -76,22 +81,109 @@ async fn set(args: &QuotaSetArgs, client: &mut Client) -> Result<Outcome> {
         bytes_max: args.size,
         keys_max: args.keys,
     };
-    let send = async |it| quotas(it).set(rule.clone()).await.map_err(explain);
-    client.write("set the quota", send).await?;
-    let prefix = escape_key(&rule.prefix);
-    if rule.each && !rule.prefix.ends_with(b"/") {
-        writeln!(
-            io::stderr(),
-            "Warning: all keys below {prefix}/ share one quota. To limit each of its children, end the prefix with a slash."
-        )?;
+    let replace = async |it: Authorized| {
+        let old = usage_of(&rule.name, it.clone()).await;
+        quotas(it).set(rule.clone()).await.map_err(explain)?;
+        Ok(old.and_then(|it| it.rule))
+    };
+    let old = client.write("set the quota", replace).await?;
+    // The rule is set, so a failure of these reads only costs the warnings.
+    let inspect = async |it: Authorized| {
+        let usage = usage_of(&rule.name, it.clone()).await;
+        let status = MaintenanceClient::new(it).status(StatusRequest {}).await;
+        Ok((usage, status.map_or(0, |it| it.get_ref().db_size_quota)))
+    };
+    let (usage, cluster_bytes) = client.try_members(inspect).await.unwrap_or_default();
+    let warnings = [
+        old.and_then(|old| replacement_warning(&old, &rule)),
+        prefix_warning(&rule),
+        size_warning(&rule, cluster_bytes.try_into().unwrap_or(0)),
+        usage.and_then(|usage| usage_warning(&rule, &usage)),
+    ];
+    for warning in warnings.into_iter().flatten() {
+        writeln!(io::stderr(), "Warning: {warning}")?;
     }
-    let limits = [args.size.map(size), args.keys.map(|it| count(it, "key"))];
-    let limits = Vec::from_iter(limits.into_iter().flatten()).join(" and ");
-    let each = if rule.each { "each child of " } else { "" };
     Ok((
         rule_json(&rule),
-        format!("Quota {} limits {each}{prefix} to {limits}", rule.name),
+        format!("Quota {} limits {}", rule.name, describe(&rule)),
     ))
+}
+
+/// Returns a rule with its fullest prefix, unless the rule is missing or the request fails.
+async fn usage_of(name: &str, channel: Authorized) -> Option<RuleUsage> {
+    let request = ListRequest {
+        limit: 1,
+        ..ListRequest::default()
+    };
+    let report = quotas(channel).list(request).await.ok()?.into_inner();
+    let has_name = |it: &RuleUsage| it.rule.as_ref().is_some_and(|it| it.name == name);
+    report.rules.into_iter().find(has_name)
+}
+
+fn describe(rule: &Rule) -> String {
+    let limits = [
+        rule.bytes_max.map(size),
+        rule.keys_max.map(|it| count(it, "key")),
+    ];
+    let limits = Vec::from_iter(limits.into_iter().flatten()).join(" and ");
+    let each = if rule.each { "each child of " } else { "" };
+    format!("{each}{} to {limits}", escape_key(&rule.prefix))
+}
+
+fn replacement_warning(old: &Rule, new: &Rule) -> Option<String> {
+    let drops_limit = (&old.prefix, old.each) != (&new.prefix, new.each)
+        || (old.bytes_max.is_some() && new.bytes_max.is_none())
+        || (old.keys_max.is_some() && new.keys_max.is_none());
+    drops_limit.then(|| {
+        format!(
+            "this replaces the whole rule, which limited {}.",
+            describe(old)
+        )
+    })
+}
+
+fn prefix_warning(rule: &Rule) -> Option<String> {
+    let prefix = escape_key(&rule.prefix);
+    if rule.prefix.ends_with(b"/") {
+        None
+    } else if rule.each {
+        Some(format!(
+            "all keys below {prefix}/ share one quota. To limit each of its children, end the prefix with a slash."
+        ))
+    } else {
+        rule.prefix.contains(&b'/').then(|| {
+            format!("keys below {prefix}2/ also count. To limit only {prefix}/, end the prefix with a slash.")
+        })
+    }
+}
+
+/// A `cluster_bytes` of 0 means that the cluster's quota is unknown.
+fn size_warning(rule: &Rule, cluster_bytes: u64) -> Option<String> {
+    let safe_bytes = cluster_bytes / 100 * OVERCOMMITTED_PERCENT;
+    (cluster_bytes > 0 && rule.bytes_max? > safe_bytes).then(|| {
+        format!(
+            "the cluster's quota is {}, so one prefix can still fill it. Keep the sum of all sizes below 70 % of that.",
+            size(cluster_bytes)
+        )
+    })
+}
+
+fn usage_warning(rule: &Rule, usage: &RuleUsage) -> Option<String> {
+    let Some(used) = usage.prefixes.first().filter(|it| it.keys > 0) else {
+        return (!usage.is_counting).then(|| {
+            "the rule matches no keys yet. If you expected some, check the prefix.".to_owned()
+        });
+    };
+    let is_full = rule.bytes_max.is_some_and(|max| used.bytes >= max)
+        || rule.keys_max.is_some_and(|max| used.keys >= max);
+    is_full.then(|| {
+        format!(
+            "{} already holds {} in {}, so it accepts no new keys.",
+            escape_key(&used.prefix),
+            size(used.bytes),
+            count(used.keys, "key")
+        )
+    })
 }
 
 /// A list of many long prefixes exceeds the default limit.

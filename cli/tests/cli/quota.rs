@@ -6,7 +6,7 @@ use anyhow::Result;
 use axum::Router;
 use axum::routing::post;
 use raftery_proto::QUOTA_TRAILER;
-use raftery_proto::etcdserverpb::MemberListResponse;
+use raftery_proto::etcdserverpb::{MemberListResponse, StatusResponse};
 use raftery_proto::quotas::{ChangeResponse, PrefixUsage, Report, Rule, RuleUsage};
 use serde_json::Value;
 use tokio::process::Command;
@@ -57,6 +57,69 @@ async fn a_rule_is_understood_or_refused_with_the_cause() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_rule_that_may_be_a_slip_gets_a_warning() -> Result<()> {
+    let usage = |name: &str, keys, is_counting| RuleUsage {
+        rule: Some(Rule {
+            name: name.into(),
+            prefix: "/a/".into(),
+            keys_max: Some(9),
+            ..Rule::default()
+        }),
+        prefixes: vec![PrefixUsage {
+            prefix: "/a/".into(),
+            bytes: keys * 512,
+            keys,
+        }],
+        is_counting,
+        ..RuleUsage::default()
+    };
+    let report = Report {
+        is_enabled: true,
+        rules: vec![
+            usage("a", 2, false),
+            usage("empty", 0, false),
+            usage("counting", 0, true),
+        ],
+    };
+    let status = StatusResponse {
+        db_size_quota: 1 << 30,
+        leader: 1,
+        ..StatusResponse::default()
+    };
+    let status = async move || answer(&[status], Code::Ok);
+    let list = async move || answer(&[report], Code::Ok);
+    let set = async || answer(&[ChangeResponse {}], Code::Ok);
+    let member = Router::new()
+        .route("/etcdserverpb.Maintenance/Status", post(status))
+        .route("/raftery.quotas.v1.Quotas/List", post(list))
+        .route("/raftery.quotas.v1.Quotas/Set", post(set))
+        .fallback_service(old_member());
+    let url = serve(member).await?;
+    for (line, warning) in [
+        ("a --prefix /a/ --keys 3 --size 700Mi", ""),
+        ("counting --prefix /a/ --keys 3", ""),
+        ("empty --prefix /a/ --keys 3", "matches no keys"),
+        ("a --prefix /a/ --keys 2", "/a/ already holds 1Ki in 2 keys"),
+        ("a --prefix /a/ --keys 3 --size 500", "accepts no new keys"),
+        ("a --prefix /a/ --size 1Mi", "which limited /a/ to 9 keys"),
+        ("a --prefix /b/ --keys 3", "which limited /a/ to 9 keys"),
+        ("b --prefix /b --keys 3", "/b2/ also count"),
+        ("b --prefix /b --each --keys 3", "share one quota"),
+        ("b --prefix /b/ --size 1Gi", "the cluster's quota is 1Gi"),
+    ] {
+        let output = raftery(&url, &format!("quota set {line}")).await?;
+        let text = String::from_utf8(output.stderr)?;
+        assert!(
+            output.status.success() && text.contains(warning),
+            "{line}: {text}"
+        );
+        let warnings = usize::from(!warning.is_empty());
+        assert_eq!(text.matches("Warning").count(), warnings, "{line}: {text}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_refused_put_leads_to_the_full_prefix() -> Result<()> {
     let put = async || {
         let status = Status::resource_exhausted("etcdserver: mvcc: database space exceeded");
@@ -95,6 +158,7 @@ async fn a_refused_put_leads_to_the_full_prefix() -> Result<()> {
         error.contains("the rule tenants") && !error.contains("NOSPACE"),
         "{error}"
     );
+    assert!(error.contains("may read the whole prefix"), "{error}");
     let expected = r"
 RULE     PREFIX    SIZE  MAX SIZE  KEYS  MAX KEYS  USED
 tenants  / (each)  -     4Ki       -     2         -
