@@ -13,21 +13,27 @@ mod query;
 mod received;
 
 use std::io::Write;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use jiff::{SignedDuration, Timestamp};
 
 pub use self::items::{Conclusion, Run, Witness};
 use self::items::{Item, Sink};
 pub use self::query::{Query, Wanted};
 pub use self::received::Excerpt;
 use crate::bucket::Bucket;
-use crate::catalog::{Ancestor, History, Moment};
+use crate::catalog::{Ancestor, Catalog, History, Moment};
 use crate::fault::Fault;
 use crate::format;
 use crate::workplace::Workplace;
 
 /// So many of the newest objects are searched for a put.
 const WITNESS_OBJECTS_MAX: usize = 8;
+/// The next upload is awaited for a time that is at most so far beyond the end of the backup.
+const UPLOAD_LAG_MAX: SignedDuration = SignedDuration::from_secs(60);
+const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(30);
+const UPLOAD_POLL_PERIOD: Duration = Duration::from_secs(1);
 
 /// Writes the stream that [`Excerpt::open`] reads. Only a base backup of etcd needs temporary files.
 pub async fn write(
@@ -38,7 +44,10 @@ pub async fn write(
 ) -> Result<()> {
     let sink = Sink::new(query.selection()?, out);
     place.wait("Listing the backup");
-    let catalog = bucket.catalog().await?;
+    let catalog = match (query.wanted, query.history()?) {
+        (Wanted::KeysAtTime(time), None) => catalog_until(bucket, place, query, time).await?,
+        _ => bucket.catalog().await?,
+    };
     let read = async {
         let named = query.history()?;
         let line = match named {
@@ -72,6 +81,37 @@ pub async fn write(
         conclusion: Some(conclusion),
         ..Item::default()
     })
+}
+
+/// Lists the backup until it reaches a time, because the last few seconds have not been uploaded yet.
+async fn catalog_until(
+    bucket: &Bucket,
+    place: &Workplace,
+    query: &Query,
+    time: Timestamp,
+) -> Result<Catalog> {
+    let began = Instant::now();
+    loop {
+        let catalog = bucket.catalog().await?;
+        // The caller reports a backup of another cluster.
+        let line = catalog.ancestry(&query.cluster()).unwrap_or_default();
+        let end = line
+            .iter()
+            .flat_map(|it| it.history.spans())
+            .map(|it| it.until)
+            .max();
+        let Some(end) = end.filter(|end| *end < time) else {
+            return Ok(catalog);
+        };
+        ensure!(
+            time.duration_since(end) <= UPLOAD_LAG_MAX && began.elapsed() < UPLOAD_WAIT_MAX,
+            "the backup {} ends at {end}. If it is running, try again with --time {time} after its next upload. \
+             Otherwise, find the revision with `raftery history`, and use --revision",
+            bucket.url()
+        );
+        place.wait("Waiting for the backup's next upload");
+        tokio::time::sleep(UPLOAD_POLL_PERIOD).await;
+    }
 }
 
 async fn witness(bucket: &Bucket, place: &Workplace, history: &History) -> Result<Option<Witness>> {

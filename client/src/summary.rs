@@ -37,7 +37,8 @@ pub struct Period {
     pub deleted: u64,
     /// The start that all changed keys share, up to 256 bytes.
     pub common_prefix: Vec<u8>,
-    /// Ten or more keys were deleted in close succession, and were not replaced by new ones.
+    /// Ten or more keys were deleted in close succession, and were not replaced by new ones, or a Kubernetes namespace
+    /// was deleted.
     pub is_mass_delete: bool,
     /// Keys were written and then deleted within a mass delete, so a rewind does not bring back their last values.
     pub has_lost_puts: bool,
@@ -60,6 +61,8 @@ struct Step {
     period: Period,
     /// The kinds of its first changes, with the hashes of their keys.
     keys: Vec<(ChangeKind, u64)>,
+    /// The hash of the key, if the revision updates a terminating namespace.
+    namespace: Option<u64>,
 }
 
 /// Deletes that follow each other closely.
@@ -75,6 +78,8 @@ struct Series {
     replacements: u64,
     terminating: HashSet<u64>,
     written: HashSet<u64>,
+    /// The hash of the key of its first terminating namespace.
+    namespace: Option<u64>,
 }
 
 impl Summary {
@@ -108,6 +113,7 @@ impl Summary {
                 self.step = Some(Step {
                     period,
                     keys: vec![key],
+                    namespace: is_terminating_namespace(change).then_some(key.1),
                 });
             }
         }
@@ -172,6 +178,11 @@ impl Summary {
     }
 }
 
+fn is_terminating_namespace(change: &Change) -> bool {
+    let resource = || change.key.rsplit(|byte| *byte == b'/').nth(1);
+    change.kind == ChangeKind::Terminating && resource().is_some_and(|it| it == b"namespaces")
+}
+
 impl Step {
     fn count(&self, kind: ChangeKind) -> u64 {
         self.keys.iter().filter(|it| it.0 == kind).count() as u64
@@ -198,15 +209,29 @@ impl Series {
         if self.is_bulk {
             return step.is_bulk() && pause_ms <= BURST_MS;
         }
+        let begins_namespace = step
+            .namespace
+            .is_some_and(|it| !self.terminating.contains(&it));
+        // A rewind to the start of this series would miss the objects that were created during it.
+        if begins_namespace && self.namespace.is_none() && self.replacements > 0 {
+            return false;
+        }
+        // Finalizers and grace periods can hold a namespace for any time.
+        let is_held = self.awaits_namespace() && !begins_namespace && !step.is_bulk();
         let (more_puts, more_keys) = match self.terminating.is_empty() {
             true if step.is_bulk() => return false,
             true => (0, 0),
             false => TERMINATING_SLACK,
         };
         let puts = self.tail.as_ref().map_or(0, |it| it.created + it.updated);
-        pause_ms <= PAUSE_MS_MAX
+        (pause_ms <= PAUSE_MS_MAX || is_held)
             && puts < PUTS_BETWEEN_MAX.max(period.deleted) + more_puts
             && self.replacements + self.replacements_in(step) <= period.deleted / 2 + more_keys
+    }
+
+    fn awaits_namespace(&self) -> bool {
+        self.namespace
+            .is_some_and(|it| self.terminating.contains(&it))
     }
 
     fn replacements_in(&self, step: &Step) -> u64 {
@@ -219,6 +244,7 @@ impl Series {
     fn add(&mut self, mut step: Step) {
         self.is_bulk |= self.period.is_none() && step.is_bulk();
         self.replacements += self.replacements_in(&step);
+        self.namespace = self.namespace.or(step.namespace);
         for &(kind, key) in &step.keys {
             let keys = match kind {
                 ChangeKind::Deleted => {
@@ -227,6 +253,8 @@ impl Series {
                     continue;
                 }
                 ChangeKind::Leased => continue,
+                // Controllers react to the deletion, and a later revision would have a terminating namespace.
+                ChangeKind::Created | ChangeKind::Updated if self.awaits_namespace() => continue,
                 ChangeKind::Terminating => &mut self.terminating,
                 ChangeKind::Created | ChangeKind::Updated => &mut self.written,
             };
@@ -238,7 +266,8 @@ impl Series {
         let tail = step.period.after(self.tail.take());
         if deletes {
             let mut period = tail.after(self.period.take());
-            period.is_mass_delete = period.deleted >= MASS_KEYS.max(2 * self.replacements);
+            period.is_mass_delete = period.deleted >= MASS_KEYS.max(2 * self.replacements)
+                || (self.namespace.is_some() && !self.awaits_namespace());
             self.period = Some(period);
         } else {
             self.tail = Some(tail);

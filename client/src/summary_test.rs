@@ -28,6 +28,12 @@ impl Story {
         keys.fold(self, |story, key| story.at_once(kind, key..key + 1))
     }
 
+    fn namespace(&mut self, kind: ChangeKind) -> &mut Self {
+        self.at_once(kind, 0..1);
+        self.changes.last_mut().unwrap().key = "/registry/namespaces/shop".into();
+        self
+    }
+
     /// Returns the revision to rewind to, the number of keys and `has_lost_puts`.
     fn mass_deletes(&self) -> Vec<(i64, u64, bool)> {
         let mut summary = Summary::new(9);
@@ -81,6 +87,41 @@ fn the_deletion_of_a_namespace_begins_with_its_update() {
         .each(Deleted, 1..70)
         .each(Deleted, 0..1);
     assert_eq!(story.mass_deletes(), [(50, 70, false)]);
+}
+
+#[test]
+fn a_small_namespace_is_one_mass_delete_however_long_it_takes() {
+    let mut story = Story {
+        unix_ms: Some(0),
+        ..Story::default()
+    };
+    story
+        .each(Created, 0..3)
+        .namespace(Terminating)
+        .each(Updated, 0..1)
+        .each(Deleted, 0..2);
+    story.unix_ms = Some(600_000);
+    story
+        .each(Deleted, 2..3)
+        .namespace(Terminating)
+        .namespace(Deleted);
+    assert_eq!(story.mass_deletes(), [(3, 4, false)]);
+}
+
+#[test]
+fn earlier_deletes_belong_to_a_namespace_unless_objects_were_created_since() {
+    for (end, expected) in [(20, (20, 21, false)), (21, (23, 20, false))] {
+        let mut story = Story::default();
+        story
+            .each(Created, 0..20)
+            .each(Deleted, 0..2)
+            .each(Created, 20..end);
+        story
+            .namespace(Terminating)
+            .each(Deleted, 2..end)
+            .namespace(Deleted);
+        assert_eq!(story.mass_deletes(), [expected]);
+    }
 }
 
 #[test]

@@ -50,6 +50,24 @@ impl Reporter for Silent {
     fn note(&self, _: &str) {}
 }
 
+/// Adds a point to the backup at this URL when the reader waits for it.
+struct Uploader(String);
+
+impl Reporter for Uploader {
+    fn report(&self, label: &'static str, _: Unit, _: u64, _: u64) {
+        let point = |time| {
+            format!(
+                "{}/{HISTORY}/point-000000000018-20261227T{time}.721Z.zst",
+                self.0
+            )
+        };
+        if label.contains("next upload") {
+            assert!(std::fs::copy(point("062512"), point("062522")).is_ok());
+        }
+    }
+    fn note(&self, _: &str) {}
+}
+
 async fn sample() -> Result<(TempDir, String)> {
     let dir = tempfile::tempdir()?;
     ensure!(
@@ -157,6 +175,10 @@ async fn the_backup_pod_sends_all_changes_or_fails() -> Result<()> {
 }
 
 async fn newest_keys(dir: &Path, url: &str) -> Result<Vec<KeyValue>> {
+    read_keys(dir, url, Wanted::KeysAtRevision(18)).await
+}
+
+async fn read_keys(dir: &Path, url: &str, wanted: Wanted) -> Result<Vec<KeyValue>> {
     let (bucket, file) = (
         Bucket::open(url, Keys::default(), IfAbsent::Fail)?,
         tempfile::tempfile()?,
@@ -167,15 +189,10 @@ async fn newest_keys(dir: &Path, url: &str) -> Result<Vec<KeyValue>> {
         oldest: 1,
         newest: 18,
     };
-    let query = excerpt::Query::new(
-        &Selection::of_prefix(b""),
-        Wanted::KeysAtRevision(18),
-        cluster,
-        None,
-    );
+    let query = excerpt::Query::new(&Selection::of_prefix(b""), wanted, cluster, None);
     excerpt::write(
         &bucket,
-        &Workplace::without_files(Arc::new(Silent)),
+        &Workplace::without_files(Arc::new(Uploader(url.to_owned()))),
         &query,
         file.try_clone()?,
     )
@@ -186,6 +203,26 @@ async fn newest_keys(dir: &Path, url: &str) -> Result<Vec<KeyValue>> {
         Ok(())
     })?;
     Ok(keys)
+}
+
+#[tokio::test]
+async fn a_time_just_beyond_the_backup_waits_for_the_next_upload() -> Result<()> {
+    let (dir, url) = sample().await?;
+    let at =
+        async |time: &str| read_keys(dir.path(), &url, Wanted::KeysAtTime(time.parse()?)).await;
+    assert_eq!(
+        at("2026-12-27T06:25:15Z").await?,
+        newest_keys(dir.path(), &url).await?
+    );
+    let error = at("2026-12-27T07:00:00Z")
+        .await
+        .err()
+        .context("the backup has ended")?;
+    assert!(
+        error.to_string().contains("--time 2026-12-27T07:00:00Z"),
+        "{error:#}"
+    );
+    Ok(())
 }
 
 #[tokio::test]
