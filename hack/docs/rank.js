@@ -46,6 +46,7 @@
     [/\btim(e[ds]?|ing)[ -]out\b/gi, "timeout"],
     [/\b(com(e|es|ing)|bring\w*|start\w*)[ -](back )?up\b|\bcome back\b/gi, "start"],
     [/\bout of memory/gi, "OOM memory"],
+    [/\bRafteryNoSpace\b/g, "$& NOSPACE"],
     [/\bback(ing)? up\b/gi, "backup"],
     [/\bpower\w*[ -]?(off|loss|outage|cut|down)/gi, "power failure"],
     [/\b(out of|not( in)?) sync\w*/gi, "inconsistent"],

@@ -1618,6 +1618,12 @@ spec:
                       - true
                     pattern: Off, a number of revisions, or a time such as 30m or 7d ^|^([Oo]ff|OFF|[0-9]{1,15}|([0-9]{1,5}(\.[0-9]{1,9})?(ms|s|m|h|d)){1,4})$
                     x-kubernetes-preserve-unknown-fields: true
+                  autoCompactionAtQuota:
+                    description: |-
+                      Whether the leader also compacts when the quota or the memory limit is nearly reached, even
+                      history that autoCompaction would keep. Default: true with spec.quotas or without
+                      autoCompaction. Members older than 0.11 ignore it.
+                    type: boolean
                   corruptCheckTime:
                     description: |-
                       Time between corruption checks, which compare the data of all members, 1s to 30d. A
@@ -3437,6 +3443,57 @@ spec:
                         type: array
                     type: object
                 type: object
+              quotas:
+                description: |-
+                  Limits on the size and the number of keys below a prefix. All matching rules apply, and only
+                  writes to a full prefix are refused. Needs version 0.11 or later, and restarts no pod.
+                items:
+                  description: A limit on the keys below a prefix.
+                  properties:
+                    each:
+                      description: If true, the limits apply separately to each child of the prefix, up to the next slash.
+                      type: boolean
+                    keys:
+                      description: Limit on the number of keys.
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    name:
+                      description: Name of the rule in errors, metrics and the status.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a name of lower-case letters, digits and '-' that begins and ends with a letter or digit
+                        rule: self.matches(r'^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                    prefix:
+                      description: The rule counts the keys that begin with this text.
+                      maxLength: 256
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'must be a prefix such as /shop/, not empty and without a final ''*''; each: true gives each child a quota'
+                        rule: self.matches(r'[^*]$')
+                    size:
+                      description: Limit on the size of the current keys and values, such as 500Mi. Old revisions don't count.
+                      maxLength: 32
+                      minimum: 0.0
+                      pattern: a size such as 500Mi, 2Gi or 500MB ^|^[0-9]*\.?[0-9]+( ?([KMGT]iB?|[kKMGT]B?|B)|[eE][0-9]{1,2})?$
+                      x-kubernetes-int-or-string: true
+                  required:
+                  - name
+                  - prefix
+                  type: object
+                  x-kubernetes-validations:
+                  - message: a quota needs size, keys or both
+                    rule: has(self.size) || has(self.keys)
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+                x-kubernetes-validations:
+                - message: 'two rules have the same prefix and the same value of each: merge them'
+                  rule: self.size() > 128 || self.all(a, self.exists_one(b, a.prefix == b.prefix && (has(a.each) && a.each) == (has(b.each) && b.each)))
               raft:
                 description: 'Deprecated: use spec.options, whose fields take precedence.'
                 properties:
@@ -3916,6 +3973,7 @@ spec:
                   if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
                   during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
                   raftery.dev/restore; ZonesSpread with three or more zones;
+                  QuotasApplied and QuotasFit with spec.quotas;
                   MonitoringReady with monitoring; NodeLost while a pod cannot terminate
                   because its Kubernetes node is not ready.
                 items:
@@ -4177,6 +4235,22 @@ spec:
               plan:
                 description: What the operator is doing or waiting for.
                 type: string
+              quotas:
+                description: The rules of spec.quotas that are full or nearly full. Absent while no rule is in force.
+                properties:
+                  full:
+                    default: []
+                    description: The rules with a prefix that has reached a limit, or that refuses writes above 80 %.
+                    items:
+                      type: string
+                    type: array
+                  nearlyFull:
+                    default: []
+                    description: The other rules with a prefix that has reached 80 %. A rule stays here until it is below 75 %.
+                    items:
+                      type: string
+                    type: array
+                type: object
               readyReplicas:
                 default: 0
                 description: Number of voting members whose pod is ready.
