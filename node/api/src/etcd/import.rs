@@ -33,7 +33,7 @@ impl Import for ImportService {
                 let revision = source.revision.saturating_add_unsigned(source.bump);
                 Some(Milestone::Finish { revision })
             }
-            (None, _) | (_, None | Some(Step::Records(_) | Step::Leases(_))) => None,
+            (None, _) | (_, None | Some(Step::Records(_) | Step::Leases(_) | Step::Stage(_) | Step::Adopt(_))) => None,
         };
         let result = import_step(self.0.clone(), request).await;
         if let Some(milestone) = milestone {
@@ -94,6 +94,7 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
                 })
                 .await
         }
+        Step::Stage(_) | Step::Adopt(_) => return Err(Status::unimplemented("send records")),
         Step::Leases(pb::Leases { leases }) => {
             let leases = leases.into_iter().map(lease).collect();
             handle.import(ImportStep::Leases { source, leases }).await
