@@ -246,6 +246,21 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(answer))
     }
 
+    async fn stage(
+        &self,
+        request: Request<proto::StageRequest>,
+    ) -> Result<Response<proto::StageState>, Status> {
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        // A wrong node at a member's address must not end the import.
+        (gate.check_cluster(request.cluster_id, request.lineage))
+            .and_then(|()| gate.check_receiver(request.to))
+            .map_err(|status| Status::unavailable(status.message()))?;
+        let step = (request.step).ok_or_else(|| Status::invalid_argument("the step is missing"))?;
+        Ok(Response::new(self.handle.stage_for_peer(step).await?))
+    }
+
     async fn hash_keys(
         &self,
         request: Request<proto::HashKeysRequest>,

@@ -1,5 +1,6 @@
 //! The driver's state, and the order of the work in one turn. The submodules have the inputs.
 
+mod adoption;
 mod disk_space;
 mod history;
 mod invariants;
@@ -95,6 +96,7 @@ pub struct Driver<C: Clients> {
     damaged_peers: BTreeSet<MemberId>,
     claims: PeerClaims,
     trust: Trust,
+    adoption: adoption::Adoption,
     /// When this leader last tried to transfer leadership because its disk is full.
     transfer_tried_at: Instant,
     streams: CommandStreams,
@@ -156,6 +158,7 @@ impl<C: Clients> Driver<C> {
                 first_renewal,
                 (!started.repairing).then_some(started.last_index),
             ),
+            adoption: adoption::Adoption::default(),
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
             group_commit: GroupCommit::new(),
@@ -311,6 +314,7 @@ impl<C: Clients> Driver<C> {
         self.swept_at = now;
         let timeout = request_timeout(self.config.election_timeout);
         self.repeat_late_renewals(now);
+        self.drop_adoption(now);
         let work = &mut self.work;
         work.readers.sweep(now, timeout);
         work.renewals.sweep();

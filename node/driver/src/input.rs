@@ -135,6 +135,10 @@ pub enum Input<C: Clients> {
     SettingsChanged(Settings),
     /// The verdicts of another window are applied.
     ScoresChanged(BTreeMap<raftery_behaviour::MemberId, Score>),
+    /// This member's stage matches the source of the import, and is durable.
+    StageSealed,
+    /// The applied state has adopted a stage at this entry.
+    StageAdopted(LogIndex),
 }
 
 /// The kinds of demand for space on a member's disk.
@@ -203,4 +207,5 @@ input_kinds! {
     PeerDamage Witnessed RollbackClaimed RemovalClaimed
     Durable Stored OldEntries SnapshotSent SpaceChanged FreeSpace
     Applied Renewed ApplyProgress Installed MembersChanged SettingsChanged ScoresChanged
+    StageSealed StageAdopted
 }

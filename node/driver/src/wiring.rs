@@ -89,6 +89,7 @@ pub struct AppliedChanges {
     settings: Settings,
     /// The Raft index of the ledger batch whose scores were reported last.
     scores_index: u64,
+    has_adopted: bool,
 }
 
 impl AppliedChanges {
@@ -102,6 +103,10 @@ impl AppliedChanges {
         if cluster.settings != self.settings {
             self.settings = cluster.settings;
             report(Input::SettingsChanged(cluster.settings));
+        }
+        if let Some(index) = cluster.adopted_at().filter(|_| !self.has_adopted) {
+            self.has_adopted = true;
+            report(Input::StageAdopted(index));
         }
         if cluster.ledger.last_index() != self.scores_index {
             self.scores_index = cluster.ledger.last_index();

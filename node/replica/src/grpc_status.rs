@@ -188,6 +188,7 @@ fn import_code(error: &ImportError) -> Code {
         ImportError::NotAwaited
         | ImportError::OtherSource(_)
         | ImportError::OtherMove(_)
+        | ImportError::OtherStage
         | ImportError::TooOldToMove
         | ImportError::OldMember => Code::FailedPrecondition,
         ImportError::OtherPosition => Code::Aborted,
@@ -195,7 +196,8 @@ fn import_code(error: &ImportError) -> Code {
             Code::OutOfRange
         }
         ImportError::AwaitsMembers => Code::Unavailable,
-        ImportError::Hash { .. } => Code::DataLoss,
+        ImportError::NoStages => Code::Unimplemented,
+        ImportError::Hash { .. } | ImportError::StageHash { .. } => Code::DataLoss,
     }
 }
 

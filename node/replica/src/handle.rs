@@ -13,6 +13,7 @@ mod moving;
 mod overview;
 mod prefix_quotas;
 mod recovery;
+mod staging;
 mod users;
 mod version;
 mod views;
@@ -31,7 +32,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub use self::comparing::{ComparedData, Comparison};
-pub use self::importing::ImportProgress;
+pub use self::importing::{ImportProgress, imported_write};
 pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
 pub use self::overview::Overview;

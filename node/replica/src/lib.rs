@@ -30,6 +30,7 @@ pub mod request_threads;
 mod requests;
 mod running;
 mod shared_status;
+mod staging;
 pub mod start;
 mod tasks;
 pub mod transport;

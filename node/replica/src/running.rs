@@ -1,7 +1,7 @@
 //! A running member, as the API and the background tasks use it.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::{Arc, Mutex, RwLockReadGuard};
 use std::time::Duration;
 
 use raftery_proto::peer::peer_client::PeerClient;
@@ -22,6 +22,8 @@ use crate::requests::ClientRequest;
 use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::Proposer;
 use crate::shared_status::SharedStatus;
+use crate::staging::Staging;
+use crate::staging::fan_out::FanOut;
 use crate::tasks::driver::{DriverHandle, Input};
 use crate::tasks::export::ExportHandle;
 use crate::transport::peer_versions::PeerVersions;
@@ -60,6 +62,9 @@ pub struct RunningMember {
     pub peer_streams: Arc<PeerStreams>,
     /// Accepts snapshots from leaders.
     pub snapshots: SnapshotReceivers,
+    pub(crate) staging: Arc<Staging>,
+    /// Opening a stage replaces it, so that the late steps of an earlier attempt leave no member out.
+    pub(crate) fan_out: Mutex<Arc<Mutex<FanOut>>>,
     /// The longest time for a client's request.
     pub request_timeout: Duration,
     /// The highest cluster version of each connected peer.
@@ -182,9 +187,26 @@ impl RunningMember {
     /// Returns a client for the first peer URL of `member`, or `None` if the URL is unknown or unusable.
     /// Such calls are rare, so each gets a new connection: an old one might be about to close.
     pub(crate) fn client_for(&self, member: MemberId) -> Option<PeerClient<Channel>> {
-        let members = self.shared.members();
-        let members = members.borrow();
-        let url = members.get(&member)?.peer_urls.first()?;
-        self.connector.client(url).ok()
+        self.connector.client(&self.peer_url(member)?).ok()
+    }
+
+    /// Like [`RunningMember::client_for`], for requests that may fill a slow link.
+    pub(crate) fn bulk_client_for(
+        &self,
+        member: MemberId,
+    ) -> Result<PeerClient<Channel>, tonic::Status> {
+        let unknown = || tonic::Status::unavailable("its peer URL is unknown");
+        self.connector
+            .for_snapshot(&self.peer_url(member).ok_or_else(unknown)?)
+    }
+
+    fn peer_url(&self, member: MemberId) -> Option<String> {
+        self.shared
+            .members()
+            .borrow()
+            .get(&member)?
+            .peer_urls
+            .first()
+            .cloned()
     }
 }

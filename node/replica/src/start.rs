@@ -48,6 +48,7 @@ use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::{ProposalMetrics, Proposer};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
+use crate::staging::Staging;
 use crate::tasks::apply::ApplyTask;
 use crate::tasks::driver::{
     DriverHandle, DriverMetrics, DriverTask, ExitReason, Inbox, OldEntryReader, Outputs,
@@ -261,6 +262,8 @@ pub fn start_within(
     let (committed, committed_in) = mpsc::unbounded_channel();
     let (applied_out, applied_in) = watch::channel(applied.index);
     let watched_in = applied_in.clone();
+    let staging = Staging::new(&state, &shared, EventSender::new(&driver_handle.inputs));
+    let clean_up = Arc::clone(&staging).clean_up(applied_in.clone());
     let apply = ApplyTask {
         state: Arc::clone(&state),
         driver: EventSender::new(&driver_handle.inputs),
@@ -407,6 +410,7 @@ pub fn start_within(
         shared: Arc::clone(&shared),
         refused: refused_snapshots(metrics),
         reserve_bytes: reserve::reserve_bytes(config.segment_bytes),
+        staging: Arc::clone(&staging),
         receiving: SnapshotReceiveLock::default(),
     };
     let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
@@ -429,6 +433,8 @@ pub fn start_within(
         lease_renewer,
         peer_streams,
         snapshots,
+        staging,
+        fan_out: std::sync::Mutex::default(),
         peer_versions,
         connector: connector.clone(),
     });
@@ -446,7 +452,7 @@ pub fn start_within(
         auto_compaction::run(Arc::clone(&running), config.auto_compaction, compactions);
     let others = export_task
         .into_iter()
-        .chain([tokio::spawn(compaction)])
+        .chain([tokio::spawn(compaction), tokio::spawn(clean_up)])
         .chain([tokio::spawn(check_urls), tokio::spawn(measure)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])

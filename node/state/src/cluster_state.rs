@@ -103,6 +103,9 @@ const LAYOUT_WITH_LEADERSHIPS: u8 = 12;
 /// The first byte of a state that has [`QuotaRules`]. They follow, and then the rest of the state in one of the other
 /// layouts. Only entries of [`ClusterVersion::PREFIX_QUOTAS`] set rules.
 const LAYOUT_WITH_QUOTAS: u8 = 13;
+/// The first byte of a state that has adopted a stage, which needs [`ClusterVersion::STAGES`]. The index of that entry
+/// follows, and then the rest of the state in one of the other layouts.
+const LAYOUT_WITH_ADOPTION: u8 = 14;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -121,11 +124,18 @@ impl ClusterState {
     /// If a value can't be encoded, which can't happen for a `ClusterState`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
         let rest = self.encode_without_quotas()?;
-        if self.quota_rules.is_empty() {
+        let mut bytes = Vec::new();
+        if let at @ Some(_) = self.adopted_at() {
+            bytes = postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), bytes)
+                .map_err(CommandError::Command)?;
+        }
+        if !self.quota_rules.is_empty() {
+            bytes = postcard::to_extend(&(LAYOUT_WITH_QUOTAS, &self.quota_rules), bytes)
+                .map_err(CommandError::Command)?;
+        }
+        if bytes.is_empty() {
             return Ok(rest);
         }
-        let mut bytes = postcard::to_extend(&self.quota_rules, vec![LAYOUT_WITH_QUOTAS])
-            .map_err(CommandError::Command)?;
         bytes.extend_from_slice(&rest);
         Ok(bytes.into())
     }
@@ -153,13 +163,21 @@ impl ClusterState {
     /// # Errors
     /// If a newer build wrote the state.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
+        let (adopted_at, bytes) = match bytes.strip_prefix(&[LAYOUT_WITH_ADOPTION]) {
+            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            None => (None, bytes),
+        };
         let (quota_rules, rest) = match bytes.strip_prefix(&[LAYOUT_WITH_QUOTAS]) {
             Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
             None => (QuotaRules::default(), bytes),
         };
+        let mut state = Self::decode_without_quotas(rest)?;
+        if let Some(import) = &mut state.origin.import {
+            import.adopted_at = adopted_at;
+        }
         Ok(Self {
             quota_rules,
-            ..Self::decode_without_quotas(rest)?
+            ..state
         })
     }
 
@@ -214,6 +232,18 @@ impl ClusterState {
     #[must_use]
     pub fn is_importing(&self) -> bool {
         self.origin.import.is_some() && !self.settings.is_open
+    }
+
+    /// Returns the entry that has adopted a stage.
+    #[must_use]
+    pub fn adopted_at(&self) -> Option<LogIndex> {
+        self.origin.import.as_ref()?.adopted_at
+    }
+
+    /// Returns false once no later entry can need a stage.
+    #[must_use]
+    pub fn may_adopt(&self) -> bool {
+        !self.settings.is_open && self.adopted_at().is_none()
     }
 
     /// Returns the move that the cluster has begun or finished.
@@ -297,7 +327,7 @@ impl ClusterState {
             Command::Write { .. } | Command::Ledger(_) => {}
             Command::OpenCluster => self.settings.is_open |= self.origin.import.is_none(),
             Command::Import(step) => {
-                self.apply_import(step);
+                self.apply_import(at.index, step);
                 return Outcome::Import(Ok(()));
             }
             Command::EndLineage { lineage, .. } => {
@@ -389,10 +419,11 @@ impl ClusterState {
     }
 
     /// Applies a step that [`Import::check`] has accepted.
-    fn apply_import(&mut self, step: ImportStep) {
+    fn apply_import(&mut self, index: LogIndex, step: ImportStep) {
         let import = self.origin.import.get_or_insert_default();
         match step {
             ImportStep::Await | ImportStep::Writes { .. } => {}
+            ImportStep::Adopt(_) => import.adopted_at = Some(index),
             ImportStep::Begin(source) => import.source = Some(source),
             ImportStep::Leases { leases, .. } => import.leases.extend(leases),
             ImportStep::Finish { missing_leases, .. } => self.finish_import(missing_leases, None),

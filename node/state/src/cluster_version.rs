@@ -12,6 +12,7 @@
 //! | 7 | the store packs large values, and followers read and write in one round trip |
 //! | 8 | [`crate::command::Command::MarkLeadership`], [`crate::command::Command::GrantExit`] |
 //! | 9 | [`crate::command::Command::ChangeQuotas`] |
+//! | 10 | [`crate::ImportStep::Adopt`] |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected and support it.
@@ -54,8 +55,10 @@ impl ClusterVersion {
     pub const GRANTS_EXITS: Self = Self(8);
     /// From this version on, there can be quotas by prefix.
     pub const PREFIX_QUOTAS: Self = Self(9);
+    /// From this version on, imported data can bypass the log.
+    pub const STAGES: Self = Self(10);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(9);
+    pub const HIGHEST: Self = Self(10);
 }
 
 impl Default for ClusterVersion {

@@ -225,7 +225,7 @@ impl Command {
             | Self::GrantLease { .. }
             | Self::RenewLeases { .. }
             | Self::RevokeLease { .. } => true,
-            Self::Import(step) => *step != ImportStep::Await,
+            Self::Import(step) => !matches!(step, ImportStep::Await | ImportStep::Adopt(_)),
             Self::Auth(change) => !matches!(change, AuthChange::Declare(_)),
             Self::ChangeQuotas(change) => !matches!(change, QuotaChange::Replace(_)),
             Self::OpenCluster
@@ -371,7 +371,7 @@ pub fn check_forwarded(from: MemberId, data: &[u8]) -> Result<Command, ForwardEr
             return Err(ForwardError::Origin(MemberId(*id)));
         }
         Command::GrantLease { lease, ttl_s } => check_grant(*lease, *ttl_s)?,
-        Command::Import(ImportStep::Await)
+        Command::Import(ImportStep::Await | ImportStep::Adopt(_))
         | Command::EndLineage { .. }
         | Command::ChangeQuotas(QuotaChange::Replace(_))
         | Command::Auth(AuthChange::Declare(_)) => {

@@ -4,6 +4,7 @@
 //! Await    the cluster waits for an import, and can't be opened otherwise
 //! Begin    names the source. A cluster takes only one
 //! Writes   appends writes at their own revisions
+//! Adopt    takes all writes from each member's stage instead
 //! Leases   collects leases. None exists yet, so none expires
 //! Finish   compacts, grants the leases, adds users and roles, and opens the cluster
 //! ```
@@ -14,7 +15,10 @@
 use std::collections::BTreeMap;
 
 use raftery_fs::Fs;
-use raftery_store::{IMPORTED_REVISION_MAX, ImportedWrite, Store, WritePosition, logical_bytes_of};
+use raftery_raft::LogIndex;
+use raftery_store::{
+    IMPORTED_REVISION_MAX, ImportedWrite, StageSummary, Store, WritePosition, logical_bytes_of,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Auth, TokenKey, UserTable};
@@ -78,6 +82,9 @@ pub enum ImportStep {
         /// The step.
         step: MoveStep,
     },
+    /// Replaces the store's keys by those of its sealed stage. Only a member that has one may append this entry to its
+    /// log. Needs [`crate::ClusterVersion::STAGES`].
+    Adopt(ImportSource),
 }
 
 /// Describes all that is imported.
@@ -111,6 +118,9 @@ pub struct Import {
     /// Set in place of `source` by a move. [`crate::ClusterState::encode`] writes it.
     #[serde(skip)]
     pub live_move: Option<Move>,
+    /// The entry that has adopted a stage. [`crate::ClusterState::encode`] writes it.
+    #[serde(skip)]
+    pub adopted_at: Option<LogIndex>,
 }
 
 /// Why a step was refused.
@@ -179,6 +189,23 @@ pub enum ImportError {
          the missing ones, or add --drop-users"
     )]
     AwaitsMembers,
+    /// The data must be sent through the log.
+    #[error("this cluster cannot stage the import; send its records through the log")]
+    NoStages,
+    /// The stage was opened for another source.
+    #[error("another import of different data has taken over. Run only one import at a time")]
+    OtherStage,
+    /// The stage differed from the source, and was discarded.
+    #[error(
+        "the staged data has hash {actual}, but the source has {expected}: the source was changed during the \
+         import. Repeat the import with the original source"
+    )]
+    StageHash {
+        /// The hash of the source.
+        expected: u32,
+        /// The hash of the stage.
+        actual: u32,
+    },
     /// The store differs from the source.
     #[error(
         "the imported data has hash {actual}, but the source has {expected}: the file was changed during \
@@ -200,7 +227,7 @@ impl ImportStep {
     pub fn validate(&self) -> Result<(), ImportError> {
         let require = |holds: bool, what| holds.then_some(()).ok_or(ImportError::Invalid(what));
         match self {
-            Self::Await => Ok(()),
+            Self::Await | Self::Adopt(_) => Ok(()),
             Self::Begin(source) => {
                 let revision = source.revision;
                 require(source.bump <= BUMP_MAX, "the bump exceeds 2^50")?;
@@ -221,19 +248,7 @@ impl ImportStep {
                 source,
                 after,
                 writes,
-            } => {
-                let positions = after
-                    .iter()
-                    .chain(writes.iter().map(|write| &write.position));
-                require(
-                    positions.is_sorted_by(|a, b| a < b),
-                    "its writes are out of order",
-                )?;
-                let fits = |write: &ImportedWrite| {
-                    write.is_possible() && write.position.0 <= source.revision
-                };
-                require(writes.iter().all(fits), "it has an impossible write")
-            }
+            } => Self::validate_writes(*after, writes, source.revision),
             Self::Leases { leases, .. } => {
                 require(leases::are_possible(leases), "it has an impossible lease")
             }
@@ -244,12 +259,33 @@ impl ImportStep {
         }
     }
 
+    /// Checks writes that follow the position `after`, and end at `revision_max` at the latest.
+    ///
+    /// # Errors
+    /// [`ImportError::Invalid`].
+    pub fn validate_writes(
+        after: Option<WritePosition>,
+        writes: &[ImportedWrite],
+        revision_max: i64,
+    ) -> Result<(), ImportError> {
+        let positions = after
+            .into_iter()
+            .chain(writes.iter().map(|write| write.position));
+        if !positions.is_sorted_by(|a, b| a < b) {
+            return Err(ImportError::Invalid("its writes are out of order"));
+        }
+        let fits = |write: &ImportedWrite| write.is_possible() && write.position.0 <= revision_max;
+        (writes.iter().all(fits).then_some(()))
+            .ok_or(ImportError::Invalid("it has an impossible write"))
+    }
+
     /// Returns the source that the step belongs to.
     #[must_use]
     pub fn source(&self) -> Option<&ImportSource> {
         match self {
             Self::Await | Self::Move { .. } => None,
             Self::Begin(source)
+            | Self::Adopt(source)
             | Self::Writes { source, .. }
             | Self::Leases { source, .. }
             | Self::Finish { source, .. }
@@ -265,13 +301,27 @@ impl ImportSource {
         logical_bytes_of(self.writes, self.bytes)
     }
 
+    /// Returns true if a stage has exactly the writes of this source.
+    #[must_use]
+    pub fn describes(&self, stage: &StageSummary) -> bool {
+        (stage.hash, stage.logical_bytes) == (self.hash, self.logical_bytes())
+            && stage.newest.is_none_or(|(main, _)| main <= self.revision)
+    }
+
     /// Checks that the source may come from a cluster with this quota. Concurrent writes take a cluster above its
     /// quota, since each is checked before the others are applied. Its data is imported, and raises NOSPACE again.
     ///
     /// # Errors
     /// [`ImportError::TooLarge`].
     pub fn check_quota(&self, quota_bytes: u64) -> Result<(), ImportError> {
-        let bytes = self.logical_bytes();
+        Self::check_size(self.logical_bytes(), quota_bytes)
+    }
+
+    /// Like [`ImportSource::check_quota`], for a source of this size.
+    ///
+    /// # Errors
+    /// [`ImportError::TooLarge`].
+    pub fn check_size(bytes: u64, quota_bytes: u64) -> Result<(), ImportError> {
         let excess_max = quota_bytes.saturating_mul(2).min(QUOTA_EXCESS_BYTES_MAX);
         (bytes.saturating_sub(quota_bytes) <= excess_max)
             .then_some(())
@@ -311,6 +361,7 @@ impl Import {
                 return Ok(import.source.is_none());
             }
             _ if import.source.is_none() => false,
+            ImportStep::Adopt(_) => return Ok(import.adopted_at.is_none()),
             ImportStep::Writes { after, .. } if *after != store.newest_write() => false,
             ImportStep::Writes { writes, .. } => {
                 let added: u64 = writes.iter().map(ImportedWrite::logical_bytes).sum();

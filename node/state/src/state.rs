@@ -1,5 +1,7 @@
 //! The replicated state: keys and values in the store, and [`ClusterState`] for everything else.
 
+mod adoption;
+
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
@@ -10,7 +12,7 @@ use raftery_ledger::{BlockError, DecodedRows, Rows};
 use raftery_raft::{Entry, LogId, LogIndex, Payload, SnapshotMeta, Term};
 use raftery_store::{
     AnswerOptions, AppliedId, Blob, BlobHandle, Checkpoint, Opened, ReceivedSnapshot,
-    ReplacedFiles, Salvage, Snapshot, Store, StoreIoError, StoreOptions, WriteLock, WriteOp,
+    ReplacedFiles, Salvage, Snapshot, Stage, Store, StoreIoError, StoreOptions, WriteLock, WriteOp,
 };
 
 use crate::alarms::AlarmKind;
@@ -39,6 +41,9 @@ pub enum StateError {
     /// A block of the ledger is damaged.
     #[error(transparent)]
     Block(#[from] BlockError),
+    /// The log adopts a stage that this member has lost.
+    #[error("the staged data of the import is lost: {0}")]
+    NoStage(String),
     /// The node is stopping.
     #[error("server stopped")]
     Stopped,
@@ -51,7 +56,11 @@ impl StateError {
     pub fn is_out_of_space(&self) -> bool {
         match self {
             Self::Store(error) => error.is_out_of_space(),
-            Self::Command(_) | Self::NoBlock(_) | Self::Block(_) | Self::Stopped => false,
+            Self::Command(_)
+            | Self::NoBlock(_)
+            | Self::Block(_)
+            | Self::NoStage(_)
+            | Self::Stopped => false,
         }
     }
 
@@ -72,6 +81,8 @@ pub struct State<F: Fs> {
     pub cluster: ClusterState,
     /// The highest cluster version that this node supports.
     cluster_version_max: ClusterVersion,
+    /// The sealed stage, if it is in memory.
+    stage: Option<Stage<F>>,
 }
 
 /// Options for applying a log entry. They don't affect the resulting state.
@@ -133,6 +144,7 @@ impl<F: Fs + Clone> State<F> {
                 store,
                 cluster: recover_cluster_state(&opened, cluster_version_max)?,
                 cluster_version_max,
+                stage: None,
             };
             state.drop_old_ledger_blocks();
             state.set_store_leases();
@@ -145,6 +157,7 @@ impl<F: Fs + Clone> State<F> {
             store: Store::create(fs, &dir, options, cluster.encode()?)?,
             cluster,
             cluster_version_max,
+            stage: None,
         })
     }
 
@@ -319,6 +332,7 @@ impl<F: Fs + Clone> State<F> {
                 Self::apply_with_bump(state, entry, Command::Import(step), raise)?;
                 state.set_store_leases();
             }
+            ImportStep::Adopt(source) => Self::adopt_stage(state, entry.id, source)?,
             ImportStep::Await
             | ImportStep::Begin(_)
             | ImportStep::Leases { .. }
@@ -630,6 +644,9 @@ mod state_move_test;
 #[cfg(test)]
 #[path = "state_quotas_test.rs"]
 mod state_quotas_test;
+#[cfg(test)]
+#[path = "state_stage_test.rs"]
+mod state_stage_test;
 #[cfg(test)]
 #[path = "state_test.rs"]
 mod state_test;

@@ -12,7 +12,7 @@ use crate::dir::{ignore_not_found, list, remove_file};
 use crate::error::StoreIoError;
 use crate::finding;
 use crate::index::{FIRST_REVISION, NEVER_COMPACTED};
-use crate::manifest::{Manifest, ManifestFile, epoch_dir, epoch_of};
+use crate::manifest::{Manifest, ManifestFile, STAGE_EPOCH, epoch_dir, epoch_of};
 use crate::outline;
 use crate::segment::SegmentId;
 
@@ -94,15 +94,16 @@ pub fn distrust_store<F: Fs>(fs: &F, root: &Path) -> Result<(), StoreIoError> {
 
 /// Durably deletes the directories of all epochs except `epoch`. Each received snapshot is an epoch
 /// of its own, so the others are incomplete snapshots and states that a snapshot has replaced.
-/// Returns the highest epoch found.
+/// A stage stays. Returns the highest epoch found.
 pub(crate) fn delete_other_epochs<F: Fs>(
     fs: &F,
     root: &Path,
     epoch: u64,
 ) -> Result<u64, StoreIoError> {
     let mut highest = epoch;
+    let is_kept = |found| found == epoch || (found == STAGE_EPOCH && epoch < found);
     for name in list(fs, root)? {
-        if let Some(found) = epoch_of(&name).filter(|found| *found != epoch) {
+        if let Some(found) = epoch_of(&name).filter(|found| !is_kept(*found)) {
             delete_epoch(fs, &root.join(name))?;
             highest = highest.max(found);
         }

@@ -68,6 +68,22 @@ impl ImportedWrite {
             && (!self.key.is_empty() || *self == Self::bump(revision))
     }
 
+    pub(crate) fn as_record(&self) -> Record<'_> {
+        let (main, sub) = self.position;
+        Record {
+            namespace: Namespace::Keys,
+            key: &self.key,
+            revision: Revision { main, sub },
+            put: self.put.as_ref().map(|put| Put {
+                create_revision: put.create_revision,
+                version: put.version,
+                lease: put.lease,
+                value: &put.value,
+                plain_bytes: None,
+            }),
+        }
+    }
+
     /// Returns what the write adds to [`Store::logical_bytes`].
     #[must_use]
     pub fn logical_bytes(&self) -> u64 {
@@ -109,28 +125,9 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), StoreIoError> {
         store.log.begin_frame()?;
         let mut revision = store.revision();
-        for ImportedWrite {
-            position: (main, sub),
-            key,
-            put,
-        } in writes
-        {
-            let record = Record {
-                namespace: Namespace::Keys,
-                key,
-                revision: Revision {
-                    main: *main,
-                    sub: *sub,
-                },
-                put: put.as_ref().map(|put| Put {
-                    create_revision: put.create_revision,
-                    version: put.version,
-                    lease: put.lease,
-                    value: &put.value,
-                    plain_bytes: None,
-                }),
-            };
-            let pushed = store.append(record);
+        for write in writes {
+            let (main, _) = &write.position;
+            let pushed = store.append(write.as_record());
             assert!(
                 pushed.is_some(),
                 "the write at revision {main} is out of order"

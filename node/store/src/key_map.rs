@@ -83,6 +83,9 @@ impl<V> KeyMap<V> {
 
     /// Builds the tree, which is kept current from now on. No key has changed after `revision`.
     pub(crate) fn order(&mut self, revision: i64, is_live: impl Fn(&V) -> bool) {
+        if self.tree.is_some() {
+            return;
+        }
         let key_at = key_at(&self.chunks);
         let item = |at| Item::new(at, is_live(self.entry(Position(at)).1));
         let items = (0..self.len() as u32).map(item);

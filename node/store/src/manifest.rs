@@ -41,6 +41,8 @@ use crate::segment::SegmentId;
 use raftery_fs::le::{i64_at, u32_at, u64_at};
 
 pub(crate) const MANIFEST_FILE_NAME: &str = "manifest";
+/// The epoch of a stage. No store receives so many snapshots.
+pub(crate) const STAGE_EPOCH: u64 = 1 << 48;
 const TEMPORARY_FILE_NAME: &str = "manifest.tmp";
 const MANIFEST_MAGIC: &[u8; 8] = b"rafteryM";
 const MANIFEST_FORMAT_VERSION: u32 = 1;

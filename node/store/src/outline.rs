@@ -70,17 +70,26 @@ impl Outline {
         self.last_index = frame.at.index;
         for (at, record) in frame.records() {
             let (record, _) = record.expect("the frame's decoder has parsed each record");
-            let line = Line {
-                offset: frame.records_at + at as u64,
-                is_blob: record.namespace == Namespace::Blobs,
-                key: record.key,
-                revision: (record.revision.main, record.revision.sub),
-                put: (record.put)
-                    .map(|it| (it.value.len(), it.create_revision, it.version, it.lease)),
-                plain_bytes: record.put.and_then(|it| it.plain_bytes),
-            };
-            postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
+            self.add_record(&record, frame.records_at + at as u64);
         }
+    }
+
+    pub(crate) fn add_record(&mut self, record: &Record<'_>, offset: u64) {
+        let line = Line {
+            offset,
+            is_blob: record.namespace == Namespace::Blobs,
+            key: record.key,
+            revision: (record.revision.main, record.revision.sub),
+            put: (record.put).map(|it| (it.value.len(), it.create_revision, it.version, it.lease)),
+            plain_bytes: record.put.and_then(|it| it.plain_bytes),
+        };
+        postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
+    }
+
+    /// Records the final length of a segment that was still growing when the outline began.
+    pub(crate) fn for_segment(mut self, sealed: &SealedSegment) -> Self {
+        self.bytes[..self.lines_at].copy_from_slice(&Self::new(sealed).bytes);
+        self
     }
 
     /// Adds a record as the index knows it.

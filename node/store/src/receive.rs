@@ -313,19 +313,32 @@ impl<F: Fs> SnapshotReceiver<F> {
         let root = &self.root;
         let load = recovery::load(&self.fs, root, manifest, &self.options, source);
         let loaded = load.map_err(load_error)?;
-        // The disk may be full when the snapshot is installed, so write the manifest now.
-        let manifest = loaded.manifest.prepare(&*self.fs, &loaded.log.dir)?;
-        manifest.sync()?;
-        self.fs.sync_dir(root).map_err(StoreIoError::sync(root))?;
-        Ok(ReceivedSnapshot {
+        Ok(ReceivedSnapshot::prepare(
             loaded,
-            manifest,
-            has_index: matches!(source, Source::Snapshot),
-        })
+            root,
+            matches!(source, Source::Snapshot),
+        )?)
     }
 }
 
 impl<F: Fs> ReceivedSnapshot<F> {
+    /// Writes the manifest now, because the disk may be full when the snapshot is installed.
+    pub(crate) fn prepare(
+        loaded: LoadedStore<F>,
+        root: &std::path::Path,
+        has_index: bool,
+    ) -> Result<Self, StoreIoError> {
+        let fs = &*loaded.log.fs;
+        let manifest = loaded.manifest.prepare(fs, &loaded.log.dir)?;
+        manifest.sync()?;
+        fs.sync_dir(root).map_err(StoreIoError::sync(root))?;
+        Ok(Self {
+            loaded,
+            manifest,
+            has_index,
+        })
+    }
+
     /// Returns the last entry that the snapshot contains.
     #[must_use]
     pub fn at(&self) -> AppliedId {

@@ -81,6 +81,14 @@ pub(crate) fn record_bytes(key: usize, value: usize) -> usize {
 }
 
 impl<'a> Record<'a> {
+    /// Replaces the value by its packed form, if there is one.
+    pub(crate) fn with_packed(mut self, packed: Option<&'a [u8]>) -> Self {
+        if let Some((put, packed)) = self.put.as_mut().zip(packed) {
+            (put.plain_bytes, put.value) = (Some(put.value.len()), packed);
+        }
+        self
+    }
+
     pub(crate) fn tombstone(key: &'a [u8], revision: Revision) -> Self {
         Self {
             namespace: Namespace::Keys,

@@ -74,36 +74,7 @@ pub(crate) fn load<F: Fs>(
     source: Source,
 ) -> Result<LoadedStore<F>, StoreIoError> {
     let dir = epoch_dir(root, manifest.epoch);
-    let mut reader = LogLoader::new(&manifest, source);
-    for sealed in &manifest.segments {
-        reader.read_sealed(&**fs, &dir, sealed)?;
-    }
-    let tail = reader.read_tail(&**fs, &dir, manifest.next_number, manifest.next_sequence)?;
-    if reader.was_durable(tail.next_sequence) {
-        let missing = "the log ends before the last durable frame; files were lost or replaced by older copies";
-        return Err(match &tail.torn {
-            Some(torn) => StoreIoError::damaged(&torn.segment.path, torn.from, DAMAGED_FRAME),
-            None => StoreIoError::damaged(&dir, 0, missing),
-        });
-    }
-    if let Some(torn) = &tail.torn {
-        let (segment, offset) = (torn.segment.path.display(), torn.from);
-        tracing::warn!(%segment, offset, "discarded incomplete writes at the end of the store; their entries will be applied again");
-        overwrite_with_zeros(torn)?;
-    }
-    for slot in &reader.order {
-        let state = reader.table.get_mut(*slot);
-        state.finding = Finding::recorded(&**fs, &state.segment.path);
-        state.wants_outline &= state.finding.is_none();
-    }
-    let next = SegmentId::first(tail.next_number);
-    let keep = reader.segment_ids().chain([next]).collect();
-    delete_other_segments(&**fs, &dir, &keep)?;
-    if tail.needs_new_segment {
-        let segment = Segment::create(&**fs, &dir, next, tail.next_sequence)?;
-        reader.add_segment(segment);
-    }
-    Ok(reader.into_loaded(Arc::clone(fs), dir, manifest, &tail, options))
+    LogLoader::read_listed(&**fs, &dir, &manifest, source)?.finish(fs, dir, manifest, options)
 }
 
 /// The end of the log, in the segments that the manifest doesn't list.
@@ -134,13 +105,14 @@ struct ReadSegment {
     is_torn: bool,
 }
 
-struct LogLoader<F: Fs> {
+/// Builds the index and the table of segments.
+pub(crate) struct LogLoader<F: Fs> {
     source: Source,
     durable_before: u64,
     damage: DamageReport,
-    index: Index,
+    pub(crate) index: Index,
     blobs: BlobIndex,
-    table: SegmentTable<F>,
+    pub(crate) table: SegmentTable<F>,
     order: Vec<Slot>,
     manifest_applied: AppliedId,
     applied: AppliedId,
@@ -150,6 +122,60 @@ struct LogLoader<F: Fs> {
 }
 
 impl<F: Fs> LogLoader<F> {
+    /// Reads the segments that the manifest lists.
+    pub(crate) fn read_listed(
+        fs: &F,
+        dir: &Path,
+        manifest: &Manifest,
+        source: Source,
+    ) -> Result<Self, StoreIoError> {
+        let mut loader = Self::new(manifest, source);
+        for sealed in &manifest.segments {
+            loader.read_sealed(fs, dir, sealed)?;
+        }
+        Ok(loader)
+    }
+
+    /// Reads the segments that follow, and makes the log ready for new entries.
+    pub(crate) fn finish(
+        mut self,
+        fs: &Arc<F>,
+        dir: PathBuf,
+        manifest: Manifest,
+        options: &StoreOptions,
+    ) -> Result<LoadedStore<F>, StoreIoError> {
+        // A stage learns only now which entry it belongs to.
+        if manifest.applied.index > self.applied.index {
+            self.applied = manifest.applied;
+        }
+        let tail = self.read_tail(&**fs, &dir, manifest.next_number, manifest.next_sequence)?;
+        if self.was_durable(tail.next_sequence) {
+            let missing = "the log ends before the last durable frame; files were lost or replaced by older copies";
+            return Err(match &tail.torn {
+                Some(torn) => StoreIoError::damaged(&torn.segment.path, torn.from, DAMAGED_FRAME),
+                None => StoreIoError::damaged(&dir, 0, missing),
+            });
+        }
+        if let Some(torn) = &tail.torn {
+            let (segment, offset) = (torn.segment.path.display(), torn.from);
+            tracing::warn!(%segment, offset, "discarded incomplete writes at the end of the store; their entries will be applied again");
+            overwrite_with_zeros(torn)?;
+        }
+        for slot in &self.order {
+            let state = self.table.get_mut(*slot);
+            state.finding = Finding::recorded(&**fs, &state.segment.path);
+            state.wants_outline &= state.finding.is_none();
+        }
+        let next = SegmentId::first(tail.next_number);
+        let keep = self.segment_ids().chain([next]).collect();
+        delete_other_segments(&**fs, &dir, &keep)?;
+        if tail.needs_new_segment {
+            let segment = Segment::create(&**fs, &dir, next, tail.next_sequence)?;
+            self.add_segment(segment);
+        }
+        Ok(self.into_loaded(Arc::clone(fs), dir, manifest, &tail, options))
+    }
+
     fn new(manifest: &Manifest, source: Source) -> Self {
         Self {
             source,
@@ -231,7 +257,7 @@ impl<F: Fs> LogLoader<F> {
             || matches!(self.source, Source::Start { durable_index } if self.applied.index < durable_index)
     }
 
-    fn add_segment(&mut self, segment: Segment<F>) -> Slot {
+    pub(crate) fn add_segment(&mut self, segment: Segment<F>) -> Slot {
         let slot = self.table.add(SegmentState::new(Arc::new(segment)));
         self.order.push(slot);
         slot
@@ -401,7 +427,11 @@ impl<F: Fs> LogLoader<F> {
         Ok(())
     }
 
-    fn add_record(&mut self, record: &Record<'_>, location: Location) -> Result<(), &'static str> {
+    pub(crate) fn add_record(
+        &mut self,
+        record: &Record<'_>,
+        location: Location,
+    ) -> Result<(), &'static str> {
         let bytes = record.encoded_bytes();
         let state = self.table.get_mut(location.slot);
         state.record_bytes += bytes as u64;

@@ -315,15 +315,7 @@ impl<F: Fs> Store<F> {
             .put
             .filter(|_| self.packs_values)
             .and_then(|put| pack(put.value));
-        let put = record.put.map(|put| match &packed {
-            Some(value) => Put {
-                value,
-                plain_bytes: Some(put.value.len()),
-                ..put
-            },
-            None => put,
-        });
-        let record = Record { put, ..record };
+        let record = record.with_packed(packed.as_deref());
         let location = self.log.push(&record);
         self.index.push(&record, location)
     }

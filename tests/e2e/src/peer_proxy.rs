@@ -14,7 +14,7 @@ use raftery_proto::peer::{
     CheckStoreRequest, CheckStoreResponse, ForwardRequest, ForwardResponse,
     GetBootstrapInfoRequest, GetBootstrapInfoResponse, GetOverviewRequest, GetOverviewResponse,
     HashKeysRequest, HashKeysResponse, JoinRequest, JoinResponse, PeerFrame, PeerNotice,
-    SnapshotFrame, SnapshotProgress,
+    SnapshotFrame, SnapshotProgress, StageRequest, StageState,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -290,6 +290,10 @@ impl Peer for PeerService {
         request: Request<CheckStoreRequest>,
     ) -> Result<Response<CheckStoreResponse>, Status> {
         self.0.client()?.check_store(request.into_inner()).await
+    }
+
+    async fn stage(&self, request: Request<StageRequest>) -> Result<Response<StageState>, Status> {
+        self.0.client()?.stage(request.into_inner()).await
     }
 
     async fn get_overview(

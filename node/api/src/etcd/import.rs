@@ -9,11 +9,10 @@ use raftery_proto::imports::move_state::Phase;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position};
 use raftery_replica::error::RequestError;
-use raftery_replica::handle::Handle;
+use raftery_replica::handle::{Handle, imported_write as write};
 use raftery_replica::identity::random_token_key;
 use raftery_replica::user_table;
 use raftery_state::{ImportSource, ImportStep, LEASE_TTL_MAX_S};
-use raftery_store::{ImportedPut, ImportedWrite};
 use tonic::{Request, Response, Status};
 
 use self::milestone::Milestone;
@@ -33,7 +32,11 @@ impl Import for ImportService {
                 let revision = source.revision.saturating_add_unsigned(source.bump);
                 Some(Milestone::Finish { revision })
             }
-            (None, _) | (_, None | Some(Step::Records(_) | Step::Leases(_) | Step::Stage(_) | Step::Adopt(_))) => None,
+            (None, _)
+            | (
+                _,
+                None | Some(Step::Records(_) | Step::Leases(_) | Step::Stage(_) | Step::Adopt(_)),
+            ) => None,
         };
         let result = import_step(self.0.clone(), request).await;
         if let Some(milestone) = milestone {
@@ -73,7 +76,9 @@ impl Import for ImportService {
 /// # Errors
 /// See `imports.proto`.
 pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb::Progress, Status> {
-    let (Some(source), Some(step)) = (request.source, request.step) else {
+    let needs_no_source = matches!(request.step, Some(Step::Stage(_)));
+    let source = request.source.or(needs_no_source.then(pb::Source::default));
+    let (Some(source), Some(step)) = (source, request.step) else {
         return Err(Status::invalid_argument(
             "the source or the step is missing",
         ));
@@ -94,7 +99,11 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
                 })
                 .await
         }
-        Step::Stage(_) | Step::Adopt(_) => return Err(Status::unimplemented("send records")),
+        Step::Stage(stage) => return handle.stage(stage).await,
+        Step::Adopt(pb::Adopt {}) => {
+            handle.adopt(source).await?;
+            handle.import(ImportStep::Begin(source)).await
+        }
         Step::Leases(pb::Leases { leases }) => {
             let leases = leases.into_iter().map(lease).collect();
             handle.import(ImportStep::Leases { source, leases }).await
@@ -136,22 +145,6 @@ pub fn import_source(source: pb::Source) -> ImportSource {
         leases: source.leases,
         leases_hash: source.leases_hash,
         bump: source.bump,
-    }
-}
-
-fn write(record: pb::Record) -> ImportedWrite {
-    if record.key.is_empty() && record.sub == 0 && !record.is_delete {
-        return ImportedWrite::bump(record.revision);
-    }
-    ImportedWrite {
-        position: (record.revision, record.sub),
-        key: record.key,
-        put: (!record.is_delete).then_some(ImportedPut {
-            create_revision: record.create_revision,
-            version: record.version,
-            lease: record.lease,
-            value: record.value,
-        }),
     }
 }
 

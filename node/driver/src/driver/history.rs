@@ -202,7 +202,7 @@ impl<C: Clients> Driver<C> {
     pub(super) fn receive(
         &mut self,
         now: Instant,
-        message: PeerMessage,
+        mut message: PeerMessage,
         proof: Proof<'_>,
     ) -> Result<(), StepError> {
         let is_candidate = matches!(
@@ -224,6 +224,9 @@ impl<C: Clients> Driver<C> {
                 Proof::Snapshot(marks) => Some(marks),
                 Proof::Missing | Proof::Stamp(_) => None,
             });
+        }
+        if !self.withhold_adoption(&mut message) {
+            return Ok(());
         }
         self.work.behaviour.on_receive(now, &message);
         self.new_reads += usize::from(matches!(message.body, MessageBody::ReadIndex { .. }));

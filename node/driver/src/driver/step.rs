@@ -94,6 +94,8 @@ impl<C: Clients> Driver<C> {
             Input::MembersChanged(members) => self.on_members_changed(&members),
             Input::SettingsChanged(settings) => self.on_settings_changed(settings),
             Input::ScoresChanged(scores) => self.on_scores_changed(now, &scores),
+            Input::StageSealed => self.adoption.has_sealed_stage = true,
+            Input::StageAdopted(index) => self.adoption.index = Some(index),
         }
         refusal.unwrap_or(Response::Done)
     }

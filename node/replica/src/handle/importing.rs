@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use raftery_proto::imports as pb;
 use raftery_state::auth::{TokenKey, UserTable};
 use raftery_state::command::{Command, Outcome};
 use raftery_state::live_move::MoveStep;
 use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportStep, MemoryNeed};
-use raftery_store::WritePosition;
+use raftery_store::{ImportedPut, ImportedWrite, WritePosition};
 use tracing::{info, warn};
 
 use super::Handle;
@@ -63,9 +64,22 @@ impl Handle {
         running.is_some_and(|running| running.shared.is_importing())
     }
 
-    /// Returns `None` unless the cluster has waited for an import.
+    /// Returns `None` unless the cluster has waited for an import. This member's stage counts as imported.
     pub async fn import_progress(&self) -> Option<ImportProgress> {
-        ImportProgress::of(&*self.running_cell().get()?.read_state().await)
+        let running = self.running_cell().get()?;
+        let stage = *running.staging.status.borrow();
+        let mut progress = ImportProgress::of(&*running.read_state().await)?;
+        if let Some(staged) = stage
+            .summary
+            .filter(|_| progress.done_bytes == 0 && !progress.is_finished)
+        {
+            if progress.source.is_none() {
+                progress.revision = stage.revision;
+                progress.total_bytes = stage.total_bytes.max(staged.logical_bytes);
+            }
+            progress.done_bytes = staged.logical_bytes.min(progress.total_bytes);
+        }
+        Some(progress)
     }
 
     /// Lets a cluster that isn't open wait for an import.
@@ -187,12 +201,22 @@ impl Handle {
                 missing_leases,
                 ..
             } => {
-                let hash = self.hash_own_keys(0).await?;
-                // Another importer may have finished meanwhile.
-                let is_whole = hash.compact_revision < 0 && !self.is_open();
-                if is_whole && hash.hash != source.hash {
-                    let (expected, actual) = (source.hash, hash.hash);
-                    return Err(ImportError::Hash { expected, actual }.into());
+                // Each member has compared its stage with the source.
+                let is_verified = self
+                    .running()?
+                    .read_state()
+                    .await
+                    .cluster
+                    .adopted_at()
+                    .is_some();
+                if !is_verified {
+                    let hash = self.hash_own_keys(0).await?;
+                    // Another importer may have finished meanwhile.
+                    let is_whole = hash.compact_revision < 0 && !self.is_open();
+                    if is_whole && hash.hash != source.hash {
+                        let (expected, actual) = (source.hash, hash.hash);
+                        return Err(ImportError::Hash { expected, actual }.into());
+                    }
                 }
                 if let Some(first) = missing_leases.first() {
                     warn!(
@@ -203,9 +227,30 @@ impl Handle {
                 }
             }
             ImportStep::Move { source_id, step } => self.check_move(*source_id, step).await?,
+            ImportStep::Adopt(_) => {
+                return Err(ImportError::Invalid("its stage is not sealed").into());
+            }
             ImportStep::Await | ImportStep::Writes { .. } | ImportStep::Leases { .. } => {}
         }
         Ok(())
+    }
+}
+
+/// Converts a record of a step.
+#[must_use]
+pub fn imported_write(record: pb::Record) -> ImportedWrite {
+    if record.key.is_empty() && record.sub == 0 && !record.is_delete {
+        return ImportedWrite::bump(record.revision);
+    }
+    ImportedWrite {
+        position: (record.revision, record.sub),
+        key: record.key,
+        put: (!record.is_delete).then_some(ImportedPut {
+            create_revision: record.create_revision,
+            version: record.version,
+            lease: record.lease,
+            value: record.value,
+        }),
     }
 }
 
@@ -227,7 +272,10 @@ async fn check_memory(running: &RunningMember, step: &ImportStep) -> Result<(), 
             | MoveStep::Finish { .. }
             | MoveStep::Cancel => false,
         },
-        ImportStep::Await | ImportStep::Finish { .. } | ImportStep::FinishWithUsers { .. } => false,
+        ImportStep::Await
+        | ImportStep::Adopt(_)
+        | ImportStep::Finish { .. }
+        | ImportStep::FinishWithUsers { .. } => false,
     };
     if !adds {
         return Ok(());

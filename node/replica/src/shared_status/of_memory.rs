@@ -10,6 +10,8 @@ use raftery_state::{State, StoredMemory};
 #[derive(Debug, Default)]
 pub(crate) struct PublishedMemory {
     bytes: AtomicU64,
+    /// The index of a stage.
+    staged_bytes: AtomicU64,
     details: Mutex<Details>,
 }
 
@@ -35,11 +37,18 @@ impl PublishedMemory {
             details.auth_bytes = auth.memory_bytes();
         }
         details.stored = StoredMemory::of(state, details.auth_bytes);
+        if !state.cluster.may_adopt() {
+            self.set_staged(0);
+        }
         self.bytes.store(details.stored.bytes, Ordering::Relaxed);
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.bytes.load(Ordering::Relaxed) + self.staged_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_staged(&self, bytes: u64) {
+        self.staged_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn get(&self) -> StoredMemory {

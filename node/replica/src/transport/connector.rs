@@ -70,7 +70,7 @@ impl PeerConnector {
         self.client_with(url, Some(KEEP_ALIVE_TIMEOUTS))
     }
 
-    pub(super) fn for_snapshot(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
+    pub(crate) fn for_snapshot(&self, url: &str) -> Result<PeerClient<Channel>, Status> {
         self.client_with(url, Some(SNAPSHOT_KEEP_ALIVE_TIMEOUTS))
     }
 

@@ -32,6 +32,7 @@ use crate::data::working_memory::fits_beside_new_index;
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
+use crate::staging::Staging;
 
 /// How long the receiver waits for a chunk of the snapshot. The connection isn't closed if the sender's
 /// machine loses power.
@@ -142,6 +143,7 @@ pub struct SnapshotReceivers {
     pub(crate) refused: Counter,
     /// The size of the disk space reserve.
     pub(crate) reserve_bytes: u64,
+    pub(crate) staging: Arc<Staging>,
     pub(crate) receiving: SnapshotReceiveLock,
 }
 
@@ -158,6 +160,9 @@ impl SnapshotReceivers {
     ) -> Result<mpsc::Receiver<Result<proto::SnapshotProgress, Status>>, Status> {
         check_leader(&self.status.borrow(), &hello)?;
         let permit = self.receiving.acquire().await?;
+        if !self.shared.is_open() {
+            self.staging.give_way().await;
+        }
         let (progress, answers) = mpsc::channel(2);
         let incoming = IncomingSnapshot {
             state: Arc::clone(&self.state),
