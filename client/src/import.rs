@@ -17,6 +17,15 @@ use crate::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT, Session};
 /// A new cluster elects its first leader within this time.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// Notes the turn of a step that is dropped before its response. Steps may overlap.
+struct Unanswered<'a>(&'a Session, usize);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.0.abandoned_turn.update(|turn| turn.max(Some(self.1)));
+    }
+}
+
 impl Session {
     /// Returns `None` if the cluster serves clients, but says no more: it is too old, or wants a login.
     pub async fn import_state(&self) -> Result<Option<MoveState>> {
@@ -37,12 +46,12 @@ impl Session {
         }
     }
 
-    /// Calls `Import.Step` once. If the caller has given up on the previous step, this one goes to the next member.
+    /// Calls `Import.Step` once. If the caller has given up on an earlier step, this one goes to the next member.
     ///
     /// The last step may turn authentication on while its answer is lost. Only then does a denial mean that the import
     /// has finished. Otherwise somebody else has opened the cluster, with any data.
     pub async fn import_step(&self, step: StepRequest) -> Result<Progress, Status> {
-        if self.has_unanswered_step.replace(true) {
+        if self.abandoned_turn.take() == Some(self.turn.get()) {
             self.leave_member();
         }
         let finishing = self.finishing.get().filter(|it| Some(*it) == step.source);
@@ -50,8 +59,9 @@ impl Session {
             self.finishing.set(step.source);
         }
         let take = async |channel| ImportClient::new(channel).step(step.clone()).await;
+        let unanswered = Unanswered(self, self.turn.get());
         let answer = self.try_once(LONG_CALL_TIMEOUT, take).await;
-        self.has_unanswered_step.set(false);
+        std::mem::forget(unanswered);
         let refusal = match answer {
             Err(status) if status.code() != Code::Unavailable => status,
             answer => return answer.map(Response::into_inner),

@@ -25,11 +25,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub struct Session {
     members: Rc<dyn Members>,
     /// Counts the failures. The member follows from it.
-    turn: Cell<usize>,
+    pub(crate) turn: Cell<usize>,
     /// Each turn has its own, so that a late answer brings no earlier connection back.
     link: RefCell<Rc<Link>>,
-    /// Set while a step of an import waits for its answer, and after the caller has given that up.
-    pub(crate) has_unanswered_step: Cell<bool>,
+    /// The turn in which the caller has given up on a step of an import.
+    pub(crate) abandoned_turn: Cell<Option<usize>>,
     /// The source of an import whose last step may have taken effect.
     pub(crate) finishing: Cell<Option<Source>>,
 }
@@ -41,7 +41,7 @@ impl Session {
             members,
             turn: Cell::new(0),
             link: RefCell::default(),
-            has_unanswered_step: Cell::new(false),
+            abandoned_turn: Cell::new(None),
             finishing: Cell::new(None),
         }
     }

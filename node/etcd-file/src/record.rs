@@ -117,6 +117,13 @@ impl Record {
         (key, pair.encode_to_vec())
     }
 
+    /// Continues etcd's HashKV, a CRC-32C, over the pair that [`Record::encode`] returns.
+    #[must_use]
+    pub fn hash(&self, hash: u32) -> u32 {
+        let (key, value) = self.encode();
+        crc32c::crc32c_append(crc32c::crc32c_append(hash, &key), &value)
+    }
+
     /// Returns the size of key and value.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -3,20 +3,30 @@
 //!
 //! ```text
 //! Prepared::open   reads all of the file, so that a bad one is refused before the cluster gets anything
-//! send             Begin, Records…, Leases…, Finish. After a failure, Begin says where to continue
+//! send             Begin, Stage…, Adopt, Leases…, Finish. After a failure, the cluster says where to continue
+//! Sender           does so for any source. If only its end describes the source, Stage… comes before Begin
 //! ```
+//!
+//! Older members get Records…, which go through the Raft log, in place of Stage… and Adopt.
 
+mod batches;
+mod error;
 mod obstacles;
 mod packed;
+mod patience;
 mod prepare;
 mod send;
+mod sender;
+mod source;
 mod step_size;
 mod users;
 
+pub use self::batches::{RECORD_OVERHEAD_BYTES, encode};
+pub use self::error::{SendError, SourceError};
 pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
-pub use self::send::{
-    LEASES_PER_STEP, RECORD_OVERHEAD_BYTES, SendError, encode, send, send_within,
-};
+pub use self::send::{send, send_within};
+pub use self::sender::{LEASES_PER_STEP, Sender};
+pub use self::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
 pub use self::step_size::{STEP_BYTES, StepSize};

@@ -5,12 +5,13 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 
-use crc32c::crc32c_append;
 use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
 
+use crate::batches::RECORD_OVERHEAD_BYTES;
 use crate::obstacles::{LEASES_MAX, Obstacle, describe_large_write};
 use crate::packed::{UnpackError, Unpacker};
+use crate::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
 use crate::users;
 
 /// Progress is reported after so many records.
@@ -37,7 +38,7 @@ pub struct Prepared {
     file: Arc<EtcdFile>,
     /// Says for each write of the file whether it is left out. Empty if none is.
     dropped: Vec<bool>,
-    pub(crate) leases: Vec<pb::Lease>,
+    leases: Vec<pb::Lease>,
     /// `None` if the file has no users and no roles, or if they are dropped.
     pub users: Option<pb::Users>,
     /// Describes the contents.
@@ -123,7 +124,7 @@ impl Prepared {
         if !file.has_checksum() && !options.skip_hash_check {
             return Err(PrepareError::NoChecksum);
         }
-        Self::read(file, None, options, |done, total| {
+        Self::check(file, None, options, |done, total| {
             let before = if is_packed { total } else { 0 };
             on_progress(before + done, before + total);
         })
@@ -139,7 +140,7 @@ impl Prepared {
         on_progress: impl FnMut(u64, u64),
     ) -> Result<Self, PrepareError> {
         let (file, members) = dir.open()?;
-        Self::read(file, Some(members), options, on_progress)
+        Self::check(file, Some(members), options, on_progress)
     }
 
     /// Like [`Prepared::open`], for a snapshot that is open already.
@@ -151,7 +152,7 @@ impl Prepared {
         options: Options,
         on_progress: impl FnMut(u64, u64),
     ) -> Result<Self, PrepareError> {
-        Self::read(file, None, options, on_progress)
+        Self::check(file, None, options, on_progress)
     }
 
     /// Returns a hash of the users and roles that doesn't depend on passwords; `None` if none are imported.
@@ -190,26 +191,32 @@ impl Prepared {
             source: self.source,
             members: self.members.clone(),
         };
-        let mut source = pb::Source {
-            records: 0,
-            bytes: 0,
-            hash: crc32c_append(0, b"key"),
-            ..self.source
-        };
+        let mut tally = Tally::default();
         for record in live.records() {
-            count(&mut source, &record?);
+            tally.add(&record?);
         }
+        let source = tally.finish(self.ending()).source;
         live.source = source;
         Ok((source != self.source).then_some(live))
     }
 
     /// Returns the writes to import, oldest first.
-    pub(crate) fn records(&self) -> impl Iterator<Item = Result<Record, FileError>> {
+    fn records(&self) -> impl Iterator<Item = Result<Record, FileError>> {
         let mut dropped = self.dropped.iter();
         (self.file.records()).filter(move |record| dropped.next() != Some(&true) || record.is_err())
     }
 
-    fn read(
+    fn ending(&self) -> Ending {
+        Ending {
+            revision: self.source.revision,
+            compact_revision: self.source.compact_revision,
+            leases: self.leases.clone(),
+            users: self.users.clone(),
+            bump: self.source.bump,
+        }
+    }
+
+    fn check(
         file: EtcdFile,
         members: Option<EtcdMembers>,
         options: Options,
@@ -222,29 +229,14 @@ impl Prepared {
         };
         let total = checked + file.file_bytes();
         file.verify_checksum(|done| on_progress(done, total))?;
-        let users = match options.drop_users {
-            true => None,
-            false => users::read(&file)?,
-        };
-        let leases = read_leases(&file)?;
-        let compact_revision = file.compact_revision()?;
-        let mut source = pb::Source {
-            revision: compact_revision.max(1),
-            compact_revision,
-            hash: crc32c_append(0, b"key"),
-            leases: leases.len() as u32,
-            leases_hash: leases.iter().fold(0, |hash, lease| {
-                let hash = crc32c_append(hash, &lease.id.to_be_bytes());
-                crc32c_append(hash, &lease.ttl_seconds.to_be_bytes())
-            }),
+        let ending = Ending {
+            revision: 1,
+            users: (!options.drop_users).then(|| file.users()).transpose()?,
+            leases: read_leases(&file)?,
+            compact_revision: file.compact_revision()?,
             bump: options.bump_revision,
-            ..pb::Source::default()
         };
-        if let Some(all) = &users {
-            // A cluster takes only one source, so no importer can finish this import without the users.
-            source.leases_hash = crc32c_append(source.leases_hash, &users::hash(all).to_be_bytes());
-        }
-        let mut last = None;
+        let (mut tally, mut last) = (Tally::default(), None);
         for record in file.records() {
             let record = record?;
             let revision = record.revision;
@@ -260,12 +252,17 @@ impl Prepared {
                 let what = format!("it has an impossible write at revision {revision}");
                 return Err(FileError::Damaged(what).into());
             }
-            count(&mut source, &record);
-            if source.records.is_multiple_of(RECORDS_PER_REPORT) {
-                on_progress(checked + source.bytes, total);
+            tally.add(&record);
+            if tally.0.records.is_multiple_of(RECORDS_PER_REPORT) {
+                on_progress(checked + tally.0.bytes, total);
             }
         }
         on_progress(total, total);
+        let Description {
+            source,
+            leases,
+            users,
+        } = tally.finish(ending);
         Ok(Self {
             file: Arc::new(file),
             dropped: Vec::new(),
@@ -277,12 +274,37 @@ impl Prepared {
     }
 }
 
-fn count(source: &mut pb::Source, record: &Record) {
-    let (key, value) = record.encode();
-    source.hash = crc32c_append(crc32c_append(source.hash, &key), &value);
-    source.revision = source.revision.max(record.revision);
-    source.records += 1;
-    source.bytes += record.bytes() as u64;
+impl RecordSource for Prepared {
+    type Error = FileError;
+
+    fn stage(&self) -> pb::Stage {
+        pb::Stage {
+            id: stage_id(&self.source),
+            revision: self.source.revision,
+            total_bytes: self.source.bytes + self.source.records * RECORD_OVERHEAD_BYTES as u64,
+            records: None,
+        }
+    }
+
+    fn description(&self) -> Option<Description> {
+        Some(Description {
+            source: self.source,
+            leases: self.leases.clone(),
+            users: self.users.clone(),
+        })
+    }
+
+    fn read(
+        &self,
+        push: &mut dyn FnMut(Record) -> Result<(), Stopped>,
+    ) -> Result<Ending, FileError> {
+        for record in self.records() {
+            if push(record?).is_err() {
+                break;
+            }
+        }
+        Ok(self.ending())
+    }
 }
 
 /// Says for each write whether it is a delete, or followed by another write of its key.
@@ -328,8 +350,7 @@ fn read_leases(file: &EtcdFile) -> Result<Vec<pb::Lease>, PrepareError> {
         }
         leases.push(pb::Lease {
             id: lease.id,
-            // etcd, too, raises a time that is too short when it starts.
-            ttl_seconds: lease.ttl_seconds.max(1).unsigned_abs(),
+            ttl_seconds: lease.ttl_seconds.max(0).unsigned_abs(),
         });
     }
     Ok(leases)

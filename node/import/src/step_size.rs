@@ -9,6 +9,10 @@ const STEP_BYTES_MIN: usize = 128 << 10;
 const STEP_TIME: Duration = Duration::from_secs(3);
 /// Links often pass a burst faster than their rate.
 const GROWTH_MAX: f64 = 4.0;
+/// Members take so many steps of a stage at once.
+const STEPS_UNDER_WAY_MAX: usize = 3;
+/// Steps overlap only if all of them together would still end within [`STEP_TIME`].
+const QUICK_STEP_TIME: Duration = Duration::from_secs(1);
 
 /// The size of the next step. It begins small: a step that times out still travels, and its repetition queues behind it.
 #[derive(Debug, Default)]
@@ -26,6 +30,38 @@ impl StepSize {
         if took > STEP_TIME || fitting > self.bytes() {
             self.0.store(fitting, Ordering::Relaxed);
         }
+    }
+}
+
+/// Counts the steps under way, and decides whether another one may join them.
+#[derive(Debug, Default)]
+pub(crate) struct Window {
+    steps: usize,
+    bytes: usize,
+    bytes_max: usize,
+    is_quick: bool,
+}
+
+impl Window {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max: bytes_max.min(STEPS_UNDER_WAY_MAX * STEP_BYTES),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        let fits = self.steps < STEPS_UNDER_WAY_MAX && self.bytes + STEP_BYTES <= self.bytes_max;
+        self.steps == 0 || (self.is_quick && fits)
+    }
+
+    pub(crate) fn on_sent(&mut self, bytes: usize) {
+        (self.steps, self.bytes) = (self.steps + 1, self.bytes + bytes);
+    }
+
+    pub(crate) fn on_answered(&mut self, bytes: usize, took: Duration) {
+        (self.steps, self.bytes) = (self.steps - 1, self.bytes - bytes);
+        self.is_quick = took < QUICK_STEP_TIME && (self.is_quick || bytes > STEP_BYTES / 2);
     }
 }
 

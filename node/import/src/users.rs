@@ -1,15 +1,12 @@
-//! Reads the users and roles of a file, and describes them.
+//! Describes the users and roles of a source.
 
 use crc32c::crc32c;
 use prost::Message;
-use raftery_etcd_file::{EtcdFile, FileError};
 use raftery_proto::authpb::UserAddOptions;
 use raftery_proto::imports::Users;
 
-/// Returns `None` if the file has neither users nor roles. Any cluster can then import it.
-pub(crate) fn read(file: &EtcdFile) -> Result<Option<Users>, FileError> {
-    let all = file.users()?;
-    Ok((all.is_enabled || !all.users.is_empty() || !all.roles.is_empty()).then_some(all))
+pub(crate) fn exist(all: &Users) -> bool {
+    all.is_enabled || !all.users.is_empty() || !all.roles.is_empty()
 }
 
 /// Returns a hash that is equal for the members of one cluster at one auth revision.

@@ -1,0 +1,91 @@
+//! The failures of an import, and which of them another attempt may overcome.
+
+use raftery_etcd_file::FileError;
+use tonic::{Code, Status};
+
+use crate::obstacles::Obstacle;
+use crate::patience::PATIENCE;
+
+/// The response of an older member to a step that it doesn't know.
+pub(crate) const UNKNOWN_STEP: &str = "the source or the step is missing";
+const TOO_OLD_FOR_USERS: &str = "the data has users or roles, but this member is older than Raftery 0.6.0. \
+                                 Upgrade all members, or add --drop-users";
+
+/// Why an import has ended before it was finished.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    /// The file was changed, or became unreadable, after it was checked.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The cluster will never take this file.
+    #[error("{}", .0.message())]
+    Refused(Status),
+    /// The cluster may take the rest later.
+    #[error("no progress for {PATIENCE:?}: {}. {}Repeat the import to continue it", .0.message(), remedy(.0))]
+    Stalled(Status),
+}
+
+/// Like [`SendError`], for a source whose reads fail with `E`.
+#[derive(Debug, thiserror::Error)]
+pub enum SourceError<E> {
+    /// The source is unreadable or damaged.
+    #[error(transparent)]
+    Read(E),
+    /// No cluster imports this data.
+    #[error(transparent)]
+    Obstacle(Obstacle),
+    /// A member is too old for a stage, or some records have already gone through the Raft log.
+    #[error("the cluster takes this import only through the Raft log")]
+    NeedsLog,
+    /// The cluster has refused the data, or makes no progress.
+    #[error(transparent)]
+    Send(#[from] SendError),
+}
+
+impl From<SourceError<FileError>> for SendError {
+    fn from(error: SourceError<FileError>) -> Self {
+        match error {
+            SourceError::Read(error) => Self::File(error),
+            SourceError::Send(error) => error,
+            SourceError::Obstacle(_) => Self::Refused(Status::out_of_range(error.to_string())),
+            SourceError::NeedsLog => Self::Refused(Status::unimplemented(error.to_string())),
+        }
+    }
+}
+
+/// etcd's error for a lack of space reads as if only the quota could cause it.
+fn remedy(status: &Status) -> &'static str {
+    if status.message().contains("database space exceeded") {
+        "A member's disk or the quota is full, and `raftery status` says which. Make room there. "
+    } else {
+        ""
+    }
+}
+
+pub(crate) fn classify(status: Status) -> SendError {
+    match status.code() {
+        Code::InvalidArgument if status.message() == UNKNOWN_STEP => {
+            SendError::Refused(Status::unimplemented(TOO_OLD_FOR_USERS))
+        }
+        Code::InvalidArgument
+        | Code::FailedPrecondition
+        | Code::OutOfRange
+        | Code::DataLoss
+        | Code::Unimplemented
+        | Code::PermissionDenied
+        | Code::Unauthenticated => SendError::Refused(status),
+        _ => SendError::Stalled(status),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lack_of_space_is_blamed_on_the_disk() {
+        let text = |cause| classify(Status::resource_exhausted(cause)).to_string();
+        assert!(text("etcdserver: mvcc: database space exceeded").contains("disk or the quota"));
+        assert!(text("etcdserver: too many requests").contains("requests. Repeat"));
+    }
+}
