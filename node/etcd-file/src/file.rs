@@ -6,7 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use crc32c::crc32c_append;
 use prost::Message;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::bolt::{Bucket, Cursor, Database};
 use crate::error::FileError;
@@ -15,7 +15,8 @@ use crate::record::{Lease, Record, decode_revision};
 const CHECKSUM_BYTES: u64 = 32;
 /// A file has a checksum if its size exceeds a multiple of this by the checksum's size.
 const SECTOR_BYTES: u64 = 512;
-const READ_BYTES: usize = 1 << 20;
+/// A part of this size is still in the processor's cache when it is hashed.
+const READ_BYTES: usize = 256 << 10;
 
 /// An opened snapshot or database. etcd can't open the file for writing as long as this value lives.
 #[derive(Debug)]
@@ -95,16 +96,16 @@ impl EtcdFile {
             return Ok(());
         }
         let end = without_checksum(self.file_bytes);
-        let (mut hash, mut buffer) = (Sha256::new(), vec![0; READ_BYTES]);
+        let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; READ_BYTES]);
         for offset in (0..end).step_by(READ_BYTES) {
             let part = &mut buffer[..(end - offset).min(READ_BYTES as u64) as usize];
             self.database.read_at(part, offset)?;
-            hash.update(&*part);
+            hash.update(part);
             on_progress(offset + part.len() as u64);
         }
         let mut expected = [0; CHECKSUM_BYTES as usize];
         self.database.read_at(&mut expected, end)?;
-        (hash.finalize()[..] == expected)
+        (hash.finish().as_ref() == expected)
             .then_some(())
             .ok_or(FileError::Checksum)
     }

@@ -124,6 +124,34 @@ fn trees_of_each_depth_are_read_as_written() {
     }
 }
 
+#[test]
+fn a_record_has_the_hash_of_its_encoding() {
+    let rng = &mut Rng::with_seed(1);
+    for mut record in records(rng, 5_000, 200) {
+        record.revision = rng.i64(0..) >> rng.u8(..63);
+        record.key = vec![b'k'; rng.usize(..150)].into();
+        let (key, value) = record.encode();
+        let expected = crc32c::crc32c_append(7, &[key, value].concat());
+        assert_eq!(record.hash(7), expected, "{record:?}");
+    }
+}
+
+#[test]
+fn adjacent_leaves_are_read_together_and_once() {
+    let reads = || {
+        let text = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        let number = |name| text.lines().find_map(|line| line.strip_prefix(name));
+        ["syscr: ", "rchar: "].map(|name| number(name).unwrap().parse::<u64>().unwrap())
+    };
+    let (path, written) = (temporary(), records(&mut Rng::with_seed(1), 2_000, 8_000));
+    std::fs::write(&path, snapshot(&written)).unwrap();
+    let (file, before) = (EtcdFile::open(&path).unwrap(), reads());
+    assert!(file.records().map(Result::unwrap).eq(written));
+    let [calls, bytes] = [0, 1].map(|at| reads()[at] - before[at]);
+    assert!(calls < file.file_bytes() / (48 << 10), "{calls} reads");
+    assert!(bytes < file.file_bytes() * 11 / 10, "{bytes} bytes");
+}
+
 fn write_and_read(users: Users) -> Result<Users, FileError> {
     let path = temporary();
     std::fs::write(&path, snapshot_with(&[], users)).unwrap();

@@ -1,8 +1,9 @@
 //! The pairs of the buckets `key` and `lease`.
 
 use bytes::{Buf, Bytes};
+use crc32c::crc32c_append;
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 use crate::error::FileError;
 
@@ -120,14 +121,79 @@ impl Record {
     /// Continues etcd's HashKV, a CRC-32C, over the pair that [`Record::encode`] returns.
     #[must_use]
     pub fn hash(&self, hash: u32) -> u32 {
-        let (key, value) = self.encode();
-        crc32c::crc32c_append(crc32c::crc32c_append(hash, &key), &value)
+        let mut hasher = Hasher {
+            hash,
+            buffer: [0; _],
+            length: 0,
+        };
+        hasher.bytes(&self.revision.to_be_bytes());
+        hasher.bytes(b"_");
+        hasher.bytes(&u64::from(self.sub).to_be_bytes());
+        if self.put.is_none() {
+            hasher.bytes(b"t");
+        }
+        hasher.bytes_field(1, &self.key);
+        if let Some(put) = self.put.as_ref().filter(|_| !self.key.is_empty()) {
+            hasher.number_field(2, put.create_revision);
+            hasher.number_field(3, self.revision);
+            hasher.number_field(4, put.version);
+            hasher.bytes_field(5, &put.value);
+            hasher.number_field(6, put.lease);
+        }
+        hasher.flush()
     }
 
     /// Returns the size of key and value.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.key.len() + self.put.as_ref().map_or(0, |put| put.value.len())
+    }
+}
+
+/// Hashes the fields of a [`KeyValue`] without building it. Short parts are gathered, since each call of the CRC has
+/// a fixed cost.
+struct Hasher {
+    hash: u32,
+    buffer: [u8; 128],
+    length: usize,
+}
+
+impl Hasher {
+    fn number_field(&mut self, field: u8, number: i64) {
+        if number != 0 {
+            self.head(field, WireType::Varint, number.cast_unsigned());
+        }
+    }
+
+    fn bytes_field(&mut self, field: u8, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.head(field, WireType::LengthDelimited, bytes.len() as u64);
+            self.bytes(bytes);
+        }
+    }
+
+    fn head(&mut self, field: u8, wire_type: WireType, mut number: u64) {
+        self.bytes(&[field << 3 | wire_type as u8]);
+        while number >= 0x80 {
+            self.bytes(&[number as u8 | 0x80]);
+            number >>= 7;
+        }
+        self.bytes(&[number as u8]);
+    }
+
+    #[inline]
+    fn bytes(&mut self, bytes: &[u8]) {
+        match self.buffer[self.length..].get_mut(..bytes.len()) {
+            Some(room) => {
+                room.copy_from_slice(bytes);
+                self.length += bytes.len();
+            }
+            None => self.hash = crc32c_append(self.flush(), bytes),
+        }
+    }
+
+    fn flush(&mut self) -> u32 {
+        crc32c_append(self.hash, &self.buffer[..std::mem::take(&mut self.length)])
     }
 }
 

@@ -2,8 +2,12 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
@@ -14,8 +18,7 @@ use crate::packed::{UnpackError, Unpacker};
 use crate::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
 use crate::users;
 
-/// Progress is reported after so many records.
-const RECORDS_PER_REPORT: u64 = 1_024;
+const REPORT_PERIOD: Duration = Duration::from_millis(50);
 /// The search for history holds one key for so many bytes of a memory limit, and so takes at most an eighth of it.
 const LIMIT_BYTES_PER_KEY: u64 = 700;
 /// The search divides the keys into so many parts, until a part fits. With more keys, their index would not fit either.
@@ -222,47 +225,30 @@ impl Prepared {
         options: Options,
         mut on_progress: impl FnMut(u64, u64),
     ) -> Result<Self, PrepareError> {
-        let checked = if file.has_checksum() {
-            file.file_bytes()
-        } else {
-            0
-        };
-        let total = checked + file.file_bytes();
-        file.verify_checksum(|done| on_progress(done, total))?;
-        let ending = Ending {
-            revision: 1,
-            users: (!options.drop_users).then(|| file.users()).transpose()?,
-            leases: read_leases(&file)?,
-            compact_revision: file.compact_revision()?,
-            bump: options.bump_revision,
-        };
-        let (mut tally, mut last) = (Tally::default(), None);
-        for record in file.records() {
-            let record = record?;
-            let revision = record.revision;
-            if let Some(Obstacle::LargeWrite { key, bytes, .. }) = Obstacle::of_record(&record) {
-                return Err(PrepareError::TooLarge {
-                    key,
-                    revision,
-                    bytes,
-                });
+        let size = file.file_bytes();
+        let total = size * (1 + u64::from(file.has_checksum()));
+        let scanned = AtomicU64::new(0);
+        let described = std::thread::scope(|scope| {
+            let (running, ended) = mpsc::channel::<()>();
+            let scan = scope.spawn(|| {
+                let _running = running;
+                describe(&file, options, &scanned)
+            });
+            let mut report =
+                |checked| on_progress(checked + scanned.load(Ordering::Relaxed), total);
+            // A wrong checksum explains any error of the scan.
+            file.verify_checksum(&mut report)?;
+            while ended.recv_timeout(REPORT_PERIOD) == Err(RecvTimeoutError::Timeout) {
+                report(total - size);
             }
-            let position = Some((revision, record.sub));
-            if revision < 1 || std::mem::replace(&mut last, position) == position {
-                let what = format!("it has an impossible write at revision {revision}");
-                return Err(FileError::Damaged(what).into());
-            }
-            tally.add(&record);
-            if tally.0.records.is_multiple_of(RECORDS_PER_REPORT) {
-                on_progress(checked + tally.0.bytes, total);
-            }
-        }
-        on_progress(total, total);
+            scan.join().unwrap_or_else(|panic| resume_unwind(panic))
+        });
         let Description {
             source,
             leases,
             users,
-        } = tally.finish(ending);
+        } = described?;
+        on_progress(total, total);
         Ok(Self {
             file: Arc::new(file),
             dropped: Vec::new(),
@@ -305,6 +291,41 @@ impl RecordSource for Prepared {
         }
         Ok(self.ending())
     }
+}
+
+/// Checks all contents of a file. `scanned` follows the size of the records so far.
+fn describe(
+    file: &EtcdFile,
+    options: Options,
+    scanned: &AtomicU64,
+) -> Result<Description, PrepareError> {
+    let ending = Ending {
+        revision: 1,
+        users: (!options.drop_users).then(|| file.users()).transpose()?,
+        leases: read_leases(file)?,
+        compact_revision: file.compact_revision()?,
+        bump: options.bump_revision,
+    };
+    let (mut tally, mut last) = (Tally::default(), None);
+    for record in file.records() {
+        let record = record?;
+        let revision = record.revision;
+        if let Some(Obstacle::LargeWrite { key, bytes, .. }) = Obstacle::of_record(&record) {
+            return Err(PrepareError::TooLarge {
+                key,
+                revision,
+                bytes,
+            });
+        }
+        let position = Some((revision, record.sub));
+        if revision < 1 || std::mem::replace(&mut last, position) == position {
+            let what = format!("it has an impossible write at revision {revision}");
+            return Err(FileError::Damaged(what).into());
+        }
+        tally.add(&record);
+        scanned.store(tally.0.bytes, Ordering::Relaxed);
+    }
+    Ok(tally.finish(ending))
 }
 
 /// Says for each write whether it is a delete, or followed by another write of its key.

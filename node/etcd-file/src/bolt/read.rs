@@ -1,6 +1,7 @@
 //! Reads the buckets of an untrusted file.
 
 use std::fs::File;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -31,6 +32,8 @@ const BRANCH_BYTES_MAX: u64 = 5 << 20;
 const DEPTH_MAX: usize = 40;
 /// etcd has about a dozen buckets.
 const BUCKETS_MAX: usize = 64;
+/// The most that is read ahead. It stays in the processor's cache until its nodes are visited.
+const WINDOW_BYTES: u64 = 128 << 10;
 
 /// An opened file.
 #[derive(Debug)]
@@ -68,6 +71,16 @@ pub(crate) struct Cursor<'a> {
     last_key: Option<Bytes>,
     /// The flags that all pairs must have.
     flags: u32,
+    window: Window,
+}
+
+/// Consecutive pages from one read. Nodes are copied out of it, so that a pair keeps only its own node in memory.
+#[derive(Debug, Default)]
+struct Window {
+    buffer: Vec<u8>,
+    pages: Range<u64>,
+    /// The size of the previous node, as an estimate for the next ones.
+    node_pages: u64,
 }
 
 /// A branch or a leaf, with its further pages.
@@ -148,10 +161,47 @@ impl Database {
             pages_left: self.meta.pages,
             last_key: None,
             flags,
+            window: Window::default(),
         }
     }
 
-    fn read_node(&self, id: u64, pages_left: &mut u64) -> Result<Node, FileError> {
+    /// Returns the page `id` and perhaps more. A read includes the next children of `parent` while they lie close.
+    fn read_ahead<'a>(
+        &self,
+        id: u64,
+        parent: Option<&Node>,
+        window: &'a mut Window,
+    ) -> Result<&'a [u8], FileError> {
+        let Meta {
+            page_bytes, pages, ..
+        } = self.meta;
+        let bytes = |pages: u64| (pages * page_bytes) as usize;
+        if !window.pages.contains(&id) {
+            let limit = pages.min(id + WINDOW_BYTES / page_bytes);
+            let (node_pages, mut last) = (window.node_pages.max(1), id);
+            for next in parent.into_iter().flat_map(Node::next_children) {
+                if !(last + 1..=last + 2 * node_pages).contains(&next) || next + node_pages > limit
+                {
+                    break;
+                }
+                last = next;
+            }
+            window.pages = id..limit.min(last + node_pages);
+            let length = bytes(window.pages.end - id);
+            window.buffer.resize(length.max(window.buffer.len()), 0);
+            self.read_at(&mut window.buffer[..length], id * page_bytes)?;
+        }
+        let Range { start, end } = window.pages;
+        Ok(&window.buffer[bytes(id - start)..bytes(end - start)])
+    }
+
+    fn read_node(
+        &self,
+        id: u64,
+        parent: Option<&Node>,
+        window: &mut Window,
+        pages_left: &mut u64,
+    ) -> Result<Node, FileError> {
         let Meta {
             page_bytes, pages, ..
         } = self.meta;
@@ -159,9 +209,8 @@ impl Database {
         if !(2..pages).contains(&id) {
             return Err(damaged("doesn't exist"));
         }
-        let mut bytes = vec![0; page_bytes as usize];
-        self.read_at(&mut bytes, id * page_bytes)?;
-        let mut header = &bytes[..];
+        let start = self.read_ahead(id, parent, window)?;
+        let mut header = start;
         let (own_id, flags) = (header.get_u64_le(), header.get_u16_le());
         header.advance(2);
         let count = 1 + u64::from(header.get_u32_le());
@@ -172,7 +221,7 @@ impl Database {
         if (own_id, flags) == (id, LEAF_PAGE)
             && count <= pages - id
             && count * page_bytes > bytes_max
-            && let Some(key) = self.key_of_huge_value(id * page_bytes, &bytes)
+            && let Some(key) = self.key_of_huge_value(id * page_bytes, start)
         {
             return Err(FileError::HugeValue(key));
         }
@@ -181,10 +230,12 @@ impl Database {
         }
         let left = pages_left.checked_sub(count);
         *pages_left = left.ok_or_else(|| damaged("is part of a cycle"))?;
-        if count > 1 {
-            bytes.resize((count * page_bytes) as usize, 0);
-            self.read_at(&mut bytes[page_bytes as usize..], (id + 1) * page_bytes)?;
-        }
+        let length = (count * page_bytes) as usize;
+        let (mut bytes, present) = (Vec::with_capacity(length), start.len().min(length));
+        bytes.extend_from_slice(&start[..present]);
+        bytes.resize(length, 0);
+        self.read_at(&mut bytes[present..], id * page_bytes + present as u64)?;
+        window.node_pages = count;
         Node::new(bytes.into()).ok_or_else(|| damaged("is neither a branch nor a leaf"))
     }
 
@@ -267,6 +318,15 @@ impl Node {
         Some(at)
     }
 
+    /// Returns the page of the branch's element at this offset.
+    fn child(&self, at: usize) -> u64 {
+        (&self.bytes[at + 8..]).get_u64_le()
+    }
+
+    fn next_children(&self) -> impl Iterator<Item = u64> {
+        (self.next..self.count).map(|next| self.child(PAGE_HEADER_BYTES + next * ELEMENT_BYTES))
+    }
+
     /// Returns the flags, the key and the value of the leaf's element at this offset.
     pub(super) fn pair(&mut self, at: usize) -> Option<(u32, Bytes, Bytes)> {
         let mut element = &self.bytes[at..];
@@ -301,7 +361,7 @@ impl Cursor<'_> {
                 continue;
             };
             if !node.is_leaf {
-                let child = (&node.bytes[at + 8..]).get_u64_le();
+                let child = node.child(at);
                 self.descend(child)?;
                 continue;
             }
@@ -323,7 +383,10 @@ impl Cursor<'_> {
         if self.path.len() == DEPTH_MAX {
             return Err(FileError::damaged(format!("page {id} is part of a cycle")));
         }
-        let node = self.database.read_node(id, &mut self.pages_left)?;
+        let (window, left) = (&mut self.window, &mut self.pages_left);
+        let node = self
+            .database
+            .read_node(id, self.path.last(), window, left)?;
         self.path.push(node);
         Ok(())
     }
