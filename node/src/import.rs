@@ -3,7 +3,7 @@
 //! ```text
 //! first start   read and check the source; nothing is written if it is refused
 //! founding      only nodes with equal sources agree. The first log names the source
-//! import        the leader sends it through the log. If the leader lacks it, another member does
+//! import        each member with the source stages it. The leader sends it to the others, or else another member does
 //! afterwards    etcd's directory is set aside, so that etcd can't serve its old data
 //! ```
 
@@ -15,12 +15,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_import::{Prepared, SendError, send_within};
-use raftery_proto::imports::Progress;
+use raftery_import::{Prepared, SendError, Sender, send_within};
+use raftery_proto::imports::step_request::Step;
+use raftery_proto::imports::{Progress, StepRequest};
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::container_limit_bytes;
 use tokio::time::sleep;
-use tracing::{error, info, warn};
+use tonic::Status;
+use tracing::{debug, error, info, warn};
 
 pub(crate) use self::arrival::Arrival;
 pub(crate) use self::retire::RETIRED_DIR;
@@ -93,7 +95,7 @@ async fn reopen(handle: &Handle) -> Option<Prepared> {
 
 async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
     let (mut done_bytes, mut progressed_at) = (0, Instant::now());
-    let mut report = reporter();
+    let (mut report, mut has_staged) = (reporter(), false);
     while let Some(now) = handle
         .import_progress()
         .await
@@ -103,6 +105,7 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
         if has_progressed {
             progressed_at = Instant::now();
         }
+        progressed_at = progressed_at.max(handle.stage_asked_at().unwrap_or(progressed_at));
         let is_own_turn = handle.is_running_leader() || progressed_at.elapsed() > LEADER_PATIENCE;
         let is_other = |own: &mut Arc<Prepared>| {
             now.source
@@ -136,11 +139,40 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                     }
                 }
             }
+            Some(own) if !has_staged => {
+                // The leader does not wait until it has its own copy, since the others may have none.
+                if handle.linearizable_barrier().await.is_ok() && !handle.is_running_leader() {
+                    has_staged = true;
+                    stage_alone(handle, own, &mut report).await;
+                }
+                progressed_at = Instant::now();
+            }
             Some(_) | None if has_progressed => report(now.done_bytes, now.total_bytes),
             Some(_) | None => {}
         }
         sleep(CHECK_PERIOD).await;
     }
+}
+
+/// Reads this member's stage from its own source. After a failure, the sending member provides the rest.
+async fn stage_alone(handle: &Handle, own: &Arc<Prepared>, report: &mut impl FnMut(u64, u64)) {
+    let call = |request: StepRequest| {
+        let handle = handle.clone();
+        async move {
+            let Some(Step::Stage(stage)) = request.step else {
+                return Err(Status::invalid_argument("only a stage can be local"));
+            };
+            handle.stage_alone(stage).await
+        }
+    };
+    let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
+    let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
+    handle.set_stages_alone(true);
+    let mut sender = Sender::new(Arc::clone(own), call, on_progress).within(limit_bytes);
+    if let Err(error) = sender.stage().await {
+        debug!(error = %SendError::from(error), "cannot stage this member's own source");
+    }
+    handle.set_stages_alone(false);
 }
 
 /// Returns a function that logs the progress now and then, once the import has begun.
