@@ -33,7 +33,7 @@
 //! Seeds from [`FIRST_CLOUD_SEED`] on run in a *cloud* instead, with the product's default settings. Its links are
 //! ordered streams with delay, bandwidth and queues, and its clients are greedy or quiet. Beside the same properties,
 //! it checks progress while the fault lasts (`world/cloud`). [`hours`] has the long runs that check judging.
-//! [`quotas`] has the runs that check quotas by prefix.
+//! [`quotas`] has the runs that check quotas by prefix. Those from [`FIRST_IMPORT_SEED`] on begin with a staged import.
 //!
 //! [`run`] returns a [`Report`], or the first [`Violation`] with its seed. `make sim SEED=17`
 //! repeats a run and prints each event. `make sim` searches for seeds that violate a property.
@@ -50,6 +50,7 @@ mod expected_disk;
 mod faults;
 mod handshake;
 pub mod hours;
+mod imported;
 mod inputs;
 mod invariants;
 mod key;
@@ -60,6 +61,7 @@ mod network;
 mod queue;
 pub mod quotas;
 mod report;
+mod staging;
 mod store_maintenance;
 mod streams;
 mod trace;
@@ -69,7 +71,8 @@ mod world;
 pub use faults::FaultCounts;
 pub use inputs::InputCounts;
 pub use report::{
-    FIRST_CLOUD_SEED, FIRST_LOW_MEMORY_SEED, NO_PANIC, Options, Reads, Report, Violation,
+    FIRST_CLOUD_SEED, FIRST_IMPORT_SEED, FIRST_LOW_MEMORY_SEED, NO_PANIC, Options, Reads, Report,
+    Violation,
 };
 pub use trace::Listener;
 pub use world::{has_straggler_beside_few_bytes, run, run_tenants, run_traced};

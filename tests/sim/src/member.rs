@@ -9,6 +9,7 @@ use raftery_raft::{
     Entry, Instant, LogId, LogIndex, MemberId, PersistBatch, Raft, ReadId, RoleKind, Status, Term,
 };
 use raftery_state::{LeaseExpiry, State};
+use raftery_store::Stage;
 
 use crate::background::Background;
 use crate::clients::Write;
@@ -89,6 +90,9 @@ pub(crate) struct Running {
     /// Whether the driver has got an input since its last turn.
     pub(crate) needs_turn: bool,
     pub(crate) state: State<MemFs>,
+    /// The stage of an import, while it is open and not sealed.
+    pub(crate) stage: Option<Stage<MemFs>>,
+    pub(crate) has_sealed_stage: bool,
     changes: AppliedChanges,
     pub(crate) handshakes: Handshakes,
     pub(crate) availability: Availability,
@@ -141,6 +145,8 @@ impl Running {
             driver,
             needs_turn: true,
             state,
+            stage: None,
+            has_sealed_stage: false,
             changes: AppliedChanges::default(),
             handshakes,
             availability: Availability::default(),

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raftery_fs::MemFs;
 use raftery_raft::{Entry, LogId, LogIndex, Payload};
-use raftery_state::State;
 use raftery_state::command::{self, Command};
+use raftery_state::{ImportStep, State};
 use raftery_store::{Event, KeyRange, KeyValue, RangeOp, WriteOp};
 
 use self::rights::Rights;
 use crate::clients::{Operation, Value, Write, WriteId};
+use crate::imported::imported_puts;
 use crate::key::Key;
 
 /// A register that has a value.
@@ -151,6 +152,8 @@ impl Model {
             if revision <= before.revision {
                 place.compacted = before.compacted.max(revision);
             }
+        } else if let Some(Command::Import(ImportStep::Finish { source, .. })) = decode(entry) {
+            place.compacted = before.compacted.max(source.compact_revision);
         } else {
             place.revision = self.apply_leader_command(entry);
         }
@@ -167,6 +170,11 @@ impl Model {
                 self.lease_clock = self.lease_clock.max(to_ms);
                 for lease in self.leases.values_mut() {
                     lease.deadline = self.lease_clock + 100 + lease.ttl;
+                }
+            }
+            Some(Command::Import(ImportStep::Adopt(_))) if self.revision() == 1 => {
+                for (key, id) in imported_puts() {
+                    self.put(key, id, 0);
                 }
             }
             Some(Command::RenewLeases { .. }) => self.renew(entry),

@@ -11,6 +11,8 @@ use crate::{FaultCounts, InputCounts};
 pub const FIRST_CLOUD_SEED: u64 = 1_000_000_000_000_000;
 /// From this seed up to [`FIRST_CLOUD_SEED`], members act as under a small memory limit.
 pub const FIRST_LOW_MEMORY_SEED: u64 = 900_000_000_000_000;
+/// From this seed up to [`FIRST_LOW_MEMORY_SEED`], runs begin with a staged import.
+pub const FIRST_IMPORT_SEED: u64 = 800_000_000_000_000;
 
 /// The options of a run. The seed determines everything else.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +51,10 @@ impl Options {
     /// Returns true if the members keep only a few entries in memory, and index a snapshot when they install it.
     pub(crate) fn has_little_memory(&self) -> bool {
         (FIRST_LOW_MEMORY_SEED..FIRST_CLOUD_SEED).contains(&self.seed)
+    }
+
+    pub(crate) fn has_import(&self) -> bool {
+        (FIRST_IMPORT_SEED..FIRST_LOW_MEMORY_SEED).contains(&self.seed)
     }
 
     pub(crate) fn is_in_cloud(self) -> bool {

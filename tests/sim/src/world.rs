@@ -7,6 +7,7 @@ mod crash;
 mod effects;
 mod events;
 mod forwarding;
+mod import;
 mod isolated_leader;
 mod judging;
 mod leases;
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use raftery_raft::{Instant, MemberId, Status};
+use raftery_state::StateError;
 
 use crate::clients::{Clients, LARGE_BYTES_MAX};
 use crate::cloud::Cloud;
@@ -35,6 +37,7 @@ use crate::queue::{Event, Queue};
 use crate::report::NO_PANIC;
 use crate::trace::Trace;
 use crate::{FaultCounts, Listener, Options, Report, Violation};
+use import::Importer;
 use scenario::{Conditions, Scenario};
 use start::Settings;
 
@@ -100,6 +103,8 @@ struct World<'a> {
     scenario: Option<Scenario>,
     conditions: Conditions,
     clients: Clients,
+    /// Clients write only after it has finished.
+    importer: Option<Importer>,
     /// The number of commands that members have proposed without a client.
     own_requests: u64,
     invariants: Invariants,
@@ -110,13 +115,16 @@ impl<'a> World<'a> {
     fn new(options: Options, trace: Trace<'a>) -> Self {
         let mut rng = Rng::with_seed(options.seed);
         let cloud = options.is_in_cloud().then(|| Cloud::random(&mut rng));
-        let (fault_rates, settings) = match cloud {
+        let (fault_rates, mut settings) = match cloud {
             Some(_) => (FaultRates::calm(), Settings::usual(&mut rng)),
             None => (
                 FaultRates::random(&mut rng),
                 Settings::random(&mut rng, options.reads),
             ),
         };
+        if options.has_import() {
+            settings.prepare_import(&mut rng);
+        }
         rng.seed(rng.get_seed() ^ options.variation);
         let size = match (&cloud, options.seed % 8) {
             (Some(cloud), _) => cloud.weather.size(),
@@ -145,6 +153,7 @@ impl<'a> World<'a> {
             scenario: None,
             conditions: Conditions::default(),
             clients: Clients::new(last_request),
+            importer: options.has_import().then(Importer::default),
             own_requests: 0,
             invariants: Invariants::default(),
             report: Report::default(),
@@ -195,6 +204,8 @@ impl<'a> World<'a> {
             self.run_in_cloud()?;
             return self.converge();
         }
+        // Such a run keeps its members, so that it is known which are a majority.
+        let loses_stage = self.options.has_import() && self.rng.bool();
         for event in [
             Event::Write,
             Event::Read,
@@ -206,7 +217,12 @@ impl<'a> World<'a> {
             Event::Judge,
             Event::Scenario,
         ] {
-            self.schedule_next(event);
+            if !loses_stage || !matches!(event, Event::Operate) {
+                self.schedule_next(event);
+            }
+        }
+        if loses_stage {
+            self.import_without_one_stage()?;
         }
         while !self.is_healing() {
             self.next_event()?;
@@ -294,6 +310,7 @@ impl<'a> World<'a> {
             && leader.commit == leader.last_index
             && leader.applied == leader.commit;
         is_done
+            && self.importer.is_none()
             && leader.membership.members().all(|id| {
                 let Some(member) = self.members.get(&id) else {
                     return false;
@@ -363,6 +380,7 @@ impl<'a> World<'a> {
 fn disk_violation(error: DiskError) -> BrokenProperty {
     let property = match error {
         DiskError::Wal(_) => "the log can be recovered",
+        DiskError::State(StateError::NoStage(_)) => "only sealed stages are adopted",
         DiskError::State(_) => "the state can be recovered",
         DiskError::StateBehindLog { .. } => "the log reaches the applied index",
     };

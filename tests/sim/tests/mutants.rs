@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use raftery_defects::{Defect, selected, with};
 use raftery_sim::{
-    FIRST_CLOUD_SEED, NO_PANIC, Options, Violation, has_straggler_beside_few_bytes, run,
-    run_tenants,
+    FIRST_CLOUD_SEED, FIRST_IMPORT_SEED, NO_PANIC, Options, Violation,
+    has_straggler_beside_few_bytes, run, run_tenants,
 };
 
 const EVENTS: u64 = 10_000;
@@ -56,6 +56,9 @@ fn first_seed(defect: Defect) -> u64 {
         Defect::NoWaitAfterStart => 169,
         Defect::QuestionOfMinority => 77,
         Defect::TakeOldTerms => 261,
+        Defect::AdoptWithoutStage | Defect::KeepAdoption | Defect::IgnoreAppendOfAdoption => {
+            FIRST_IMPORT_SEED
+        }
         Defect::BurstsAreWorseLinks => 40,
         Defect::MixUpRate => 1_000_300_000_000_444,
         Defect::RateOfStandstill => 1_000_018_831_388_912,

@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, quotas, run, run_tenants};
+use raftery_sim::{
+    FIRST_CLOUD_SEED, FIRST_IMPORT_SEED, Options, Reads, Report, quotas, run, run_tenants,
+};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
 const CLOUD_SEEDS: u64 = 60;
+const IMPORT_SEEDS: usize = 40;
 const EVENTS: u64 = 10_000;
 const ACKNOWLEDGED_MIN: u64 = 300;
 
@@ -28,6 +31,9 @@ fn every_property_holds_in_every_run_and_every_fault_happens() {
         "too few writes"
     );
     for seed in (FIRST_CLOUD_SEED + 1..).take(CLOUD_SEEDS as usize) {
+        sum.add(&run_seed(seed));
+    }
+    for seed in (FIRST_IMPORT_SEED..).take(IMPORT_SEEDS) {
         sum.add(&run_seed(seed));
     }
     let missing: Vec<_> = sum.missing().collect();

@@ -27,17 +27,19 @@ pub(super) struct Adoption {
 }
 
 impl<C: Clients> Driver<C> {
-    /// Cuts an append off before an entry that this member could not apply. Returns false if nothing is left of it.
+    /// Cuts an append off before an entry that this member could not apply. Returns false if the rest is useless.
     pub(super) fn withhold_adoption(&self, message: &mut PeerMessage) -> bool {
         let may_accept = self.settings.is_open
             || self.adoption.has_sealed_stage
             || self.adoption.index.is_some();
         if !may_accept
-            && let MessageBody::Append { entries, .. } = &mut message.body
+            && let MessageBody::Append { prev, entries, .. } = &mut message.body
             && let Some(at) = entries.iter().position(adopts)
         {
             entries.truncate(at);
-            return at > 0;
+            // A new leader's probe may be the only way to learn that `Begin` is committed, which a seal needs. Responding
+            // to the other empty appends would only make the leader send the entry again at once.
+            return at > 0 || prev.index > self.raft.commit();
         }
         true
     }

@@ -24,7 +24,8 @@ Searches for seeds that violate a property, or repeats a run and prints its even
   sim --lies [OPTIONS]         disks go back to volume snapshots; takes the first three forms' options
 
 Seeds from 1000000000000000 on run in a cloud, with slow links and greedy clients. A search
-for new seeds spends half of its time on those.
+for new seeds spends half of its time on those. Seeds from 800000000000000 to 899999999999999
+begin with a staged import.
 
 --events N sets the length of the phase with faults (default 10000). The exit code is 1 if a
 property was violated, or if a kind of fault never happened in 1,000 new runs or more.";

@@ -14,9 +14,9 @@ use crate::streams::CommandStream;
 impl World<'_> {
     /// Raises or ends a member's alarm, and lets it compact if it leads.
     pub(super) fn watch_space(&mut self, id: MemberId) -> Result<(), BrokenProperty> {
-        let (now, leads, quota) = (
+        let (now, may_compact, quota) = (
             self.local_time(id),
-            self.leads(id),
+            self.leads(id) && self.importer.is_none(),
             self.settings.space.quota,
         );
         let running = self.running(id);
@@ -35,7 +35,7 @@ impl World<'_> {
             None => (quota.bytes_to_free(usage.bytes, usage.live_bytes))
                 .map(|bytes| store.revision_that_frees(bytes)),
         };
-        let due = due.filter(|_| leads && !work.is_compacting);
+        let due = due.filter(|_| may_compact && !work.is_compacting);
         work.is_reporting |= report.is_some();
         work.is_compacting |= due.is_some();
         if let Some(report) = report {

@@ -23,6 +23,7 @@ impl World<'_> {
     /// the leader.
     pub(super) fn write(&mut self) -> Result<(), BrokenProperty> {
         let leaders_only = match self.conditions.clients {
+            _ if self.importer.is_some() => return Ok(()),
             Clients::Quiet => return Ok(()),
             Clients::Busy => true,
             Clients::Usual => self.rng.bool(),

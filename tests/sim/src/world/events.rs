@@ -45,6 +45,7 @@ impl World<'_> {
             }
         }
         self.handle(event)?;
+        self.continue_import()?;
         self.check_scenario()
     }
 

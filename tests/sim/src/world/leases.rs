@@ -58,7 +58,7 @@ impl World<'_> {
             return Ok(());
         }
         // If these fail, the next check repeats them.
-        if !is_open && self.settings.is_scored {
+        if !is_open && self.settings.is_scored && !self.options.has_import() {
             self.propose_own(id, &Command::OpenCluster, Writer::Operator)?;
         }
         self.promote_learners(id)?;

@@ -106,7 +106,7 @@ enum Next {
 impl World<'_> {
     /// Prepares a random scenario, if the cluster's state allows it.
     pub(super) fn prepare_scenario(&mut self) -> Result<(), BrokenProperty> {
-        if self.scenario.is_some() || !self.network.cuts().is_empty() {
+        if self.scenario.is_some() || self.importer.is_some() || !self.network.cuts().is_empty() {
             self.try_again();
             return Ok(());
         }

@@ -375,6 +375,7 @@ fn start_receiving(
     now: Instant,
 ) -> Result<(), StoreIoError> {
     running.receiving = None;
+    running.release_stage()?;
     let receiver = running.state.store.receive_snapshot(snapshot.size(), 0)?;
     running.receiving = Some(Receiving {
         id: snapshot.id(),

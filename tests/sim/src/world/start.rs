@@ -23,7 +23,8 @@ use raftery_raft::{
     ConfChange, Entry, HardState, LogId, LogIndex, MemberId, PROMISE_MAX, Payload, Raft,
     RaftConfig, RecoveredState, Term,
 };
-use raftery_state::{LogRetention, LogRetentionOptions, MemberRecord};
+use raftery_state::command::{self, Command, NO_CLIENT};
+use raftery_state::{ImportStep, LogRetention, LogRetentionOptions, MemberRecord};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
@@ -112,6 +113,14 @@ impl Settings {
         }
     }
 
+    /// Lets most logs keep their entries on disk, as they do in the product during an import.
+    pub(super) fn prepare_import(&mut self, rng: &mut Rng) {
+        self.is_upgraded_late = false;
+        if rng.u8(0..4) > 0 {
+            self.retention.spare_on_disk_bytes = LogRetentionOptions::default().spare_on_disk_bytes;
+        }
+    }
+
     fn election_timeout(&self, rng: &mut Rng) -> Duration {
         if self.are_timers_mixed {
             micros(rng, 250_000, 600_000)
@@ -136,7 +145,7 @@ impl World<'_> {
             },
             payload: Payload::ConfChange(ConfChange::Bootstrap { members }),
         };
-        let first = RecoveredState {
+        let mut first = RecoveredState {
             hard_state: HardState {
                 term: Term(1),
                 vote: None,
@@ -146,6 +155,15 @@ impl World<'_> {
             entries: vec![founding],
             ..RecoveredState::default()
         };
+        if self.options.has_import() {
+            let data = command::encode(NO_CLIENT, &Command::Import(ImportStep::Await));
+            let (term, index) = (Term(1), LogIndex(2));
+            first.hard_state.commit = index;
+            first.entries.push(Entry {
+                id: LogId { term, index },
+                payload: Payload::Data(data.expect("commands always encode")),
+            });
+        }
         ids.into_iter().try_for_each(|id| self.install(id, &first))
     }
 
@@ -256,6 +274,9 @@ impl World<'_> {
             log.clone(),
         );
         running.report_changes(&mut self.report.inputs, now);
+        if self.options.has_import() && running.find_sealed_stage() {
+            (self.report.inputs).pass(&mut running.driver, now, Input::StageSealed);
+        }
         member.running = Some(running);
         let last = log.last().map_or(base, |entry| entry.id);
         self.print(format_args!(
