@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raftery_raft::{Instant, MemberId};
+use raftery_state::ImportStep;
 use raftery_state::command::Command;
-use raftery_state::{ClusterVersion, ImportStep};
 
 use super::{BrokenProperty, HEALING_MAX, World};
 use crate::faults::micros;
@@ -48,11 +48,9 @@ impl World<'_> {
             }
         } else if !running.knows_source() {
             ImportStep::Begin(source)
-        } else if cluster.settings.cluster_version >= ClusterVersion::STAGES {
+        } else {
             self.feed_members()?;
             return self.propose_adoption(leader);
-        } else {
-            return Ok(());
         };
         self.propose_own(leader, &Command::Import(step), Writer::Operator)
     }

@@ -24,7 +24,7 @@ use raftery_raft::{
     RaftConfig, RecoveredState, Term,
 };
 use raftery_state::command::{self, Command, NO_CLIENT};
-use raftery_state::{ImportStep, LogRetention, LogRetentionOptions, MemberRecord};
+use raftery_state::{ClusterVersion, ImportStep, LogRetention, LogRetentionOptions, MemberRecord};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
@@ -156,13 +156,20 @@ impl World<'_> {
             ..RecoveredState::default()
         };
         if self.options.has_import() {
-            let data = command::encode(NO_CLIENT, &Command::Import(ImportStep::Await));
-            let (term, index) = (Term(1), LogIndex(2));
-            first.hard_state.commit = index;
-            first.entries.push(Entry {
-                id: LogId { term, index },
-                payload: Payload::Data(data.expect("commands always encode")),
-            });
+            // The version would not rise while a member is lost, and the import would then use the log.
+            let version = ClusterVersion::STAGES;
+            for command in [
+                Command::Import(ImportStep::Await),
+                Command::SetClusterVersion { version },
+            ] {
+                let data = command::encode(NO_CLIENT, &command).expect("commands always encode");
+                let (term, index) = (Term(1), first.hard_state.commit.next());
+                first.hard_state.commit = index;
+                first.entries.push(Entry {
+                    id: LogId { term, index },
+                    payload: Payload::Data(data),
+                });
+            }
         }
         ids.into_iter().try_for_each(|id| self.install(id, &first))
     }

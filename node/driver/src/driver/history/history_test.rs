@@ -2,10 +2,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftery_raft::{
-    ConfChange, HardState, Heartbeat, Membership, PROMISE_MAX, PersistSeq, Raft, RaftConfig,
+    ConfChange, Entry, HardState, Heartbeat, Membership, PROMISE_MAX, PersistSeq, Raft, RaftConfig,
     RecoveredState, Term,
 };
-use raftery_state::LogRetention;
+use raftery_state::{ImportSource, ImportStep, LogRetention};
 
 use super::*;
 use crate::{DriverConfig, DriverParts, Facts, Input, Outgoing, Waiter};
@@ -197,5 +197,44 @@ fn a_quarantine_cancels_a_vote_that_waits_for_the_disk() {
         }
         let durable = Input::Durable(PersistSeq(1), Duration::ZERO);
         assert_eq!(grants(&mut driver, 3, durable), !is_quarantined);
+    }
+}
+
+#[test]
+fn a_member_without_a_stage_learns_of_earlier_commits() {
+    let source = ImportSource {
+        revision: i64::MAX,
+        compact_revision: i64::MAX,
+        writes: u64::MAX,
+        bytes: u64::MAX,
+        hash: u32::MAX,
+        leases: u32::MAX,
+        leases_hash: u32::MAX,
+        bump: u64::MAX,
+    };
+    let append = |index, step| {
+        let payload = Payload::Data(command::encode(NO_CLIENT, &Command::Import(step)).unwrap());
+        let (prev, id) = (at(index - 1), at(index));
+        let (entries, commit) = (vec![Entry { id, payload }], prev.index);
+        message(
+            2,
+            2,
+            MessageBody::Append {
+                prev,
+                entries,
+                commit,
+            },
+        )
+    };
+    let mut driver = start(1);
+    for (input, commit, last) in [
+        (append(3, ImportStep::Begin(source)), 2, 3),
+        (append(4, ImportStep::Adopt(source)), 3, 3),
+        (Input::StageSealed, 3, 3),
+        (append(4, ImportStep::Adopt(source)), 3, 4),
+    ] {
+        grants(&mut driver, 0, input);
+        let raft = driver.raft();
+        assert_eq!((raft.commit().0, raft.last_index().0), (commit, last));
     }
 }
