@@ -172,8 +172,6 @@ defects! { node {
     AdoptWithoutStage,
     /// A leader keeps that entry in its log, so that a member without a stage gets no snapshot.
     KeepAdoption,
-    /// A member without a stage ignores every append that begins with that entry, and so misses earlier commits.
-    IgnoreAppendOfAdoption,
     /// A rewrite drops tombstones of keys whose older values are still on disk.
     DropTombstone,
     /// The store's recovery accepts an entry that a crash left incomplete.

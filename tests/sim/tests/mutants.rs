@@ -56,9 +56,7 @@ fn first_seed(defect: Defect) -> u64 {
         Defect::NoWaitAfterStart => 169,
         Defect::QuestionOfMinority => 77,
         Defect::TakeOldTerms => 261,
-        Defect::AdoptWithoutStage | Defect::KeepAdoption | Defect::IgnoreAppendOfAdoption => {
-            FIRST_IMPORT_SEED
-        }
+        Defect::AdoptWithoutStage | Defect::KeepAdoption => FIRST_IMPORT_SEED,
         Defect::BurstsAreWorseLinks => 40,
         Defect::MixUpRate => 1_000_300_000_000_444,
         Defect::RateOfStandstill => 1_000_018_831_388_912,

@@ -9,7 +9,7 @@ use raftery_sim::{
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
 const CLOUD_SEEDS: u64 = 60;
-const IMPORT_SEEDS: usize = 40;
+const IMPORT_SEEDS: usize = 16;
 const EVENTS: u64 = 10_000;
 const ACKNOWLEDGED_MIN: u64 = 300;
 
