@@ -140,8 +140,10 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                 }
             }
             Some(own) if !has_staged => {
-                // The leader does not wait until it has its own copy, since the others may have none.
-                if handle.linearizable_barrier().await.is_ok() && !handle.is_running_leader() {
+                // The leader sends at once instead, since the others may have no source.
+                let knows_leader = (handle.running_cell().get())
+                    .is_some_and(|it| it.raft_status().leader.is_some());
+                if knows_leader {
                     has_staged = true;
                     stage_alone(handle, own, &mut report).await;
                 }

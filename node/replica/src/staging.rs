@@ -18,7 +18,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use self::loader::{Loader, disk_status, refusal};
-use crate::data::state_lock::StateLock;
+use crate::data::state_lock::{StateLock, lock_for_reading};
 use crate::events::EventSender;
 use crate::requests::DriverInput;
 use crate::shared_status::SharedStatus;
@@ -153,7 +153,7 @@ impl Staging {
     pub(crate) async fn clean_up(self: Arc<Self>, mut applied: watch::Receiver<LogIndex>) {
         let mut has_given_way = false;
         loop {
-            let state = crate::data::state_lock::lock_for_reading(&self.state);
+            let state = lock_for_reading(&self.state);
             if !state.await.cluster.may_adopt() {
                 return self.release(true).await;
             }
@@ -169,8 +169,9 @@ impl Staging {
     async fn release(self: &Arc<Self>, is_obsolete: bool) {
         let release = move |this: &Self, loader: &mut Option<Loader>| {
             let is_final = this.status.borrow().is_final;
-            let sealed = this.state.write().replace_stage(None);
-            drop((sealed, loader.take()));
+            *loader = None;
+            // The state stays locked until the files are closed, since an adoption would open them again.
+            drop(this.state.write().replace_stage(None));
             this.shared.memory.set_staged(0);
             this.status.send_modify(|it| it.is_final |= is_obsolete);
             if is_obsolete || !is_final {

@@ -103,7 +103,9 @@ impl Handle {
         step.validate()?;
         let running = self.running()?;
         // A member that lags would refuse steps that fit.
-        self.linearizable_barrier().await?;
+        if !matches!(step, ImportStep::Begin(source) if self.awaits_stage_of(source).await) {
+            self.linearizable_barrier().await?;
+        }
         if !self.is_open() && !self.is_importing() {
             // The operator hasn't decided yet.
             return Err(RequestError::NotOpen);
@@ -150,7 +152,11 @@ impl Handle {
         source: ImportSource,
         users: &UserTable,
     ) -> Result<ImportProgress, RequestError> {
-        self.check_takes_users(users).await?;
+        if self.awaits_stage_of(source).await {
+            Import::check_users(&self.auth(), users)?;
+        } else {
+            self.check_takes_users(users).await?;
+        }
         self.import(ImportStep::Begin(source)).await
     }
 
@@ -173,6 +179,17 @@ impl Handle {
             key,
         })
         .await
+    }
+
+    /// Returns true if the log names this source, and this member has none of its data. The steps up to the adoption
+    /// must then work without a commit, because the log may be waiting for a member whose stage they complete.
+    pub(super) async fn awaits_stage_of(&self, source: ImportSource) -> bool {
+        let Ok(running) = self.running() else {
+            return false;
+        };
+        let progress = ImportProgress::of(&*running.read_state().await);
+        self.cluster_version() >= ClusterVersion::STAGES
+            && progress.is_some_and(|it| it.source == Some(source) && it.done_bytes == 0)
     }
 
     async fn check_takes_users(&self, users: &UserTable) -> Result<(), RequestError> {

@@ -95,7 +95,9 @@ impl Handle {
     /// See there.
     pub async fn adopt(&self, source: ImportSource) -> Result<(), Status> {
         let running = self.running()?;
-        self.linearizable_barrier().await?;
+        if !self.awaits_stage_of(source).await {
+            self.linearizable_barrier().await?;
+        }
         let step = ImportStep::Adopt(source);
         let is_new = (running.read_state_between_entries().await).check_import(&step);
         if !is_new.map_err(RequestError::from)? {
@@ -119,7 +121,13 @@ impl Handle {
     /// # Errors
     /// See `imports.proto`.
     pub async fn stage_for_peer(&self, step: Step) -> Result<StageState, Status> {
-        let status = &self.running()?.staging.status;
+        let running = self.running()?;
+        // A member that lags may not know yet that the cluster waits for an import.
+        match running.read_state().await.check_stage() {
+            Ok(()) | Err(ImportError::NotAwaited) => {}
+            Err(refusal) => return Err(RequestError::from(refusal).into()),
+        }
+        let status = &running.staging.status;
         status.send_modify(|it| it.asked_at = Some(Instant::now()));
         self.take_stage_step(step).await
     }
@@ -163,7 +171,10 @@ impl Handle {
                 let command = Command::Import(ImportStep::Adopt(begun().await?));
                 self.replicate_as_leader(&command).await?;
             }
-            Step::AdoptOrPassTo(id) => _ = self.pass_leadership(Some(MemberId(id))).await?,
+            Step::AdoptOrPassTo(id) => {
+                begun().await?;
+                self.pass_leadership(Some(MemberId(id))).await?;
+            }
         }
         Ok(state_of(running))
     }
