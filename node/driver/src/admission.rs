@@ -7,6 +7,7 @@
 //!
 //! Small and large writes have a window each, so that neither kind waits here for the other.
 
+mod pauses;
 mod stragglers;
 mod turns;
 mod users;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use raftery_raft::{Instant, MemberId};
 use raftery_state::command::ClientRequestId;
 
+pub(crate) use self::pauses::Pauses;
 pub(crate) use self::stragglers::{Look, Stragglers};
 pub(crate) use self::users::UserId;
 use self::users::UserTurns;
@@ -51,6 +53,7 @@ pub(crate) struct Admission<T> {
     /// The writes that were admitted and aren't committed, the oldest first. They mostly commit in that order.
     flights: VecDeque<(ClientRequestId, Flight)>,
     window: Window,
+    is_paused: bool,
 }
 
 #[derive(Debug)]
@@ -88,6 +91,7 @@ impl<T> Admission<T> {
             classes: [class(), class()],
             flights: VecDeque::new(),
             window: Window::default(),
+            is_paused: false,
         }
     }
 
@@ -232,7 +236,14 @@ impl<T> Admission<T> {
     /// trip to a majority.
     pub(crate) fn full_rate(&self, reach: Duration) -> Option<f64> {
         let [small, large] = &self.classes;
-        self.window.full_rate(small.bytes.max(large.bytes), reach)
+        let withheld = usize::from(self.is_paused) * self.window.bytes();
+        self.window
+            .full_rate(small.bytes.max(large.bytes) + withheld, reach)
+    }
+
+    /// Makes all writes wait, or ends that; see [`pauses`].
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
     }
 
     /// Limits each class to so many bytes a second until the next call. `elapsed` is the time since the last one.
@@ -262,7 +273,7 @@ impl<T> Admission<T> {
 
     fn has_room(&self, class: usize, is_follower: bool) -> bool {
         let class = &self.classes[class];
-        (class.bytes < self.window.bytes() && class.credit > 0.0)
+        (class.bytes < self.window.bytes() && class.credit > 0.0 && !self.is_paused)
             || (is_follower && class.count < FORWARDED_LARGE_MIN)
     }
 

@@ -147,6 +147,10 @@ impl BehaviourTracker {
         measured.unwrap_or_else(|| self.timing.last_ping_micros(voter))
     }
 
+    pub(crate) fn distance_to(&self, peer: MemberId) -> Duration {
+        self.judging.distance_to(peer)
+    }
+
     pub(crate) fn distance_to_majority(&self) -> Duration {
         self.judging.distance_to_majority()
     }

@@ -23,7 +23,7 @@ use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Se
 use self::disk_space::DiskSpace;
 use self::history::Trust;
 use self::ready::{Awaiting, Pending, Work};
-use crate::admission::Stragglers;
+use crate::admission::{Pauses, Stragglers};
 use crate::availability::{Availability, Shedding};
 use crate::behaviour::BehaviourTracker;
 use crate::claims::PeerClaims;
@@ -108,6 +108,9 @@ pub struct Driver<C: Clients> {
     /// See [`Driver::limit_memory`].
     window_bytes_max: Option<usize>,
     stragglers: Stragglers,
+    pauses: Pauses,
+    /// See [`Driver::on_first_start`]: the voters that have not answered yet.
+    awaited_founders: Option<BTreeSet<MemberId>>,
     last_turn: Instant,
     next_renewal: u64,
     /// Whether the leader promotes this member by itself once it has caught up.
@@ -165,6 +168,8 @@ impl<C: Clients> Driver<C> {
             queued_for_peers: 0,
             window_bytes_max: None,
             stragglers: Stragglers::default(),
+            pauses: Pauses::default(),
+            awaited_founders: None,
             last_turn: Instant::default(),
             next_renewal: first_renewal,
             is_added_as_voter: false,
@@ -180,7 +185,11 @@ impl<C: Clients> Driver<C> {
     /// Returns how long the host may wait for inputs before the next turn.
     pub fn sleep_time(&mut self, now: Instant) -> Duration {
         let idle = self.stall.plan_sleep(now, self.raft.next_deadline());
-        let due = [self.group_commit.deadline(), self.work.renewals.due_at()];
+        let due = [
+            self.group_commit.deadline(),
+            self.work.renewals.due_at(),
+            self.pauses.deadline(),
+        ];
         let due = due.into_iter().flatten().map(|at| at.since(now));
         due.fold(idle.min(TURN_INTERVAL_MAX), Duration::min)
     }
@@ -215,12 +224,16 @@ impl<C: Clients> Driver<C> {
         self.propose_due_renewals(now);
         self.propose_due_commands(now);
         self.check_claims(now);
+        if self.awaited_founders.take_if(|it| it.is_empty()).is_some() {
+            self.raft.shorten_listening(now);
+        }
         self.update_behaviour(now, facts.wall_clock_ms);
         self.advance_lease_clock(now, facts);
         self.transfer_if_disk_full(now);
         self.choose_read_shortcuts(now);
         self.start_read_round(now);
         dispatch(&mut self.raft, &mut self.work);
+        self.update_pauses(now);
         // Commits have made room.
         while self.admit_waiting(now) {
             dispatch(&mut self.raft, &mut self.work);

@@ -44,6 +44,11 @@ impl Promises {
         }
     }
 
+    /// Only for a member that has never made a promise.
+    pub(crate) fn end_start_wait(&mut self, at: Instant) {
+        self.start_wait_until = at;
+    }
+
     /// Records the promise to vote for no other member than `leader` for the time `length`. `term`
     /// is the current term of both.
     pub(crate) fn record_promise(

@@ -350,6 +350,9 @@ pub fn start_within(
     if !config.leader_placement {
         driver.disable_placement();
     }
+    if me.boot.number == 1 {
+        driver.on_first_start();
+    }
     for input in Input::at_start(leaderships, divergence, me.boot.number > 1) {
         driver.step(clock::now(), input);
     }

@@ -57,7 +57,7 @@ use raftery_fs::le::{u32_at, u64_at};
 
 mod read;
 
-pub(crate) use read::{FrameReader, FramesAfterInvalid};
+pub(crate) use read::{Frame, FrameReader, FramesAfterInvalid};
 
 pub(crate) const FRAME_HEADER_BYTES: usize = 24;
 /// The largest payload of a frame: 1 GiB. Recovery rejects headers that claim more.
@@ -93,6 +93,7 @@ pub(crate) enum FrameKind {
 }
 
 impl FrameKind {
+    #[inline]
     fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             1 => Some(Self::Batch),

@@ -36,6 +36,7 @@ mod recover;
 mod released;
 mod repair;
 mod replay;
+mod scan;
 mod segment;
 mod types;
 mod wal;

@@ -21,22 +21,16 @@
 //! Recovery changes nothing on disk.
 
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 
-use memmap2::MmapMut;
 use raftery_fs::{Fs, FsFile, is_sector_error, sector_error};
 
 use crate::directory::{file_numbers, parent_dir, segment_numbers};
-use crate::frame::{FrameReader, FramesAfterInvalid, LogState};
+use crate::frame::LogState;
 use crate::replay::{InvalidFrame, Replay, ReplayStop};
+use crate::scan::SegmentScan;
 use crate::segment::{DATA_START, Segment, released_number_of, segment_file_name};
 use crate::{TornTail, WalError, WalIdentity};
-
-/// If the disk can't read a part of a segment, recovery reads it in pages of this size.
-const RECOVERY_PAGE_BYTES: usize = 4096;
-/// If more pages of a segment are unreadable, the disk is failing, and no repair is started on it.
-const UNREADABLE_PAGES_MAX: usize = 64;
 
 /// The result of recovery.
 pub(crate) enum RecoveredLog<F: Fs> {
@@ -91,28 +85,20 @@ pub(crate) fn recover<F: Fs>(fs: &F, dir: &Path) -> Result<Option<RecoveredLog<F
         newest,
         identity: None,
         replay: Replay::default(),
-        unreadable_pages: Vec::new(),
-        data: MmapMut::map_anon(0).map_err(WalError::io("map memory for", dir))?,
     };
     let mut number = lowest;
     loop {
-        let segment = match recovery.load_segment(number)? {
-            LoadedSegment::Segment(segment) => segment,
+        let mut scan = match recovery.load_segment(number)? {
+            LoadedSegment::Segment(scan) => scan,
             LoadedSegment::Unreadable(cause) => {
                 return recovery
                     .classify_unreadable_segment(number, cause)
                     .map(Some);
             }
         };
-        let frames = FrameReader {
-            path: &segment.path,
-            data: &recovery.data,
-            start: 0,
-            salt: segment.salt,
-        };
-        match recovery.replay.replay_segment(number, &frames)? {
+        match recovery.replay.replay_segment(number, &mut scan)? {
             ReplayStop::Invalid(frame) => {
-                return recovery.classify_invalid_frame(segment, &frame).map(Some);
+                return recovery.classify_invalid_frame(scan, &frame).map(Some);
             }
             ReplayStop::End if number == newest => {
                 let file = dir.join(segment_file_name(number + 1));
@@ -124,7 +110,7 @@ pub(crate) fn recover<F: Fs>(fs: &F, dir: &Path) -> Result<Option<RecoveredLog<F
 }
 
 enum LoadedSegment<F: Fs> {
-    Segment(Segment<F>),
+    Segment(SegmentScan<F>),
     /// The segment is missing, has a wrong length, or has no valid header.
     Unreadable(WalError),
 }
@@ -135,11 +121,6 @@ struct Recovery<'a, F: Fs> {
     newest: u64,
     identity: Option<WalIdentity>,
     replay: Replay,
-    /// Contents of the last loaded segment. Memory-mapped, because the allocator would keep the
-    /// memory of a whole segment for the lifetime of the process.
-    data: MmapMut,
-    /// Offsets of the segment's pages that the disk can't read, ascending. They are zero in `data`.
-    unreadable_pages: Vec<u64>,
 }
 
 /// What the segments after an invalid frame contain.
@@ -157,7 +138,7 @@ struct LaterSegments<F: Fs> {
 }
 
 impl<F: Fs> Recovery<'_, F> {
-    /// Opens a segment and reads it completely.
+    /// Opens a segment for reading from the disk.
     fn load_segment(&mut self, number: u64) -> Result<LoadedSegment<F>, WalError> {
         let segment = match Segment::open(self.fs, self.dir, number) {
             Ok(segment) => segment,
@@ -190,60 +171,22 @@ impl<F: Fs> Recovery<'_, F> {
                 .sync_and_drop_cache()
                 .map_err(WalError::sync(&segment.path))?;
         }
-        let bytes = usize::try_from(segment.bytes).expect("files fit the address space");
-        if self.data.len() != bytes {
-            self.data =
-                MmapMut::map_anon(bytes).map_err(WalError::io("map memory for", &segment.path))?;
-        }
-        self.unreadable_pages.clear();
-        match segment.file.read_at(0, &mut self.data) {
-            Err(error) if is_sector_error(&error) => self.read_pages(&segment)?,
-            read => read.map_err(WalError::io("read", &segment.path))?,
-        }
-        Ok(LoadedSegment::Segment(segment))
+        Ok(LoadedSegment::Segment(SegmentScan::new(segment)))
     }
 
-    /// Reads a segment page by page and records the unreadable pages.
-    fn read_pages(&mut self, segment: &Segment<F>) -> Result<(), WalError> {
-        let mut offset = 0;
-        for page in self.data.chunks_mut(RECOVERY_PAGE_BYTES) {
-            match segment.file.read_at(offset, page) {
-                Err(error)
-                    if is_sector_error(&error)
-                        && self.unreadable_pages.len() < UNREADABLE_PAGES_MAX =>
-                {
-                    page.fill(0);
-                    self.unreadable_pages.push(offset);
-                }
-                read => read.map_err(WalError::io("read", &segment.path))?,
-            }
-            offset += page.len() as u64;
-        }
-        Ok(())
-    }
-
-    /// Returns true if the disk can't read some of these bytes of the last loaded segment.
-    fn has_unreadable(&self, bytes: Range<u64>) -> bool {
-        let page_bytes = RECOVERY_PAGE_BYTES as u64;
-        let overlaps = |page: &u64| *page < bytes.end && bytes.start < page + page_bytes;
-        self.unreadable_pages.iter().any(overlaps)
-    }
-
-    /// Decides whether an invalid frame in the last loaded segment is damage or the end of the log.
+    /// Decides whether an invalid frame is damage or the end of the log.
     fn classify_invalid_frame(
         mut self,
-        segment: Segment<F>,
+        mut scan: SegmentScan<F>,
         invalid: &InvalidFrame,
     ) -> Result<RecoveredLog<F>, WalError> {
+        let invalid_end = scan.end(invalid.offset)?;
         // An incomplete batch was interrupted as a whole, so the search starts at its first frame.
-        let here = self.find_valid_frames(
-            &segment,
-            invalid.unit_offset,
-            invalid.unit_sequence.saturating_sub(1),
-        );
-        let invalid_end = self.frame_reader(&segment).end(invalid.offset);
-        let is_unreadable = self.has_unreadable(invalid.offset..invalid_end);
-        let may_hide_newest = self.has_unreadable(here.end..segment.bytes);
+        let here =
+            scan.find_valid_frames(invalid.unit_offset, invalid.unit_sequence.saturating_sub(1))?;
+        let is_unreadable = scan.has_unreadable(invalid.offset..invalid_end);
+        let may_hide_newest = scan.has_unreadable(here.end..scan.segment.bytes);
+        let segment = scan.segment;
         let later =
             self.search_later_segments(segment.number + 1, invalid.unit_sequence, may_hide_newest)?;
         let watermark = here.watermark.max(later.watermark);
@@ -362,39 +305,19 @@ impl<F: Fs> Recovery<'_, F> {
                     later.unreadable = Some(cause);
                     later.is_end_unknown = true;
                 }
-                LoadedSegment::Segment(segment) => {
-                    let tail = self.find_valid_frames(&segment, DATA_START, sequence);
+                LoadedSegment::Segment(mut scan) => {
+                    let tail = scan.find_valid_frames(DATA_START, sequence)?;
                     if tail.newest.is_some() {
                         later.newest = tail.newest;
                         later.is_end_unknown = false;
                         later.may_hide_newest = false;
                     }
-                    later.may_hide_newest |= self.has_unreadable(tail.end..segment.bytes);
+                    later.may_hide_newest |= scan.has_unreadable(tail.end..scan.segment.bytes);
                     later.watermark = later.watermark.max(tail.watermark);
-                    later.spare.get_or_insert(segment);
+                    later.spare.get_or_insert(scan.segment);
                 }
             }
         }
         Ok(later)
-    }
-
-    /// Searches the last loaded segment for valid frames from offset `from` on.
-    fn find_valid_frames(
-        &self,
-        segment: &Segment<F>,
-        from: u64,
-        sequence: u64,
-    ) -> FramesAfterInvalid {
-        self.frame_reader(segment).find_valid_frames(from, sequence)
-    }
-
-    /// Returns a reader for the frames of the last loaded segment.
-    fn frame_reader<'a>(&'a self, segment: &'a Segment<F>) -> FrameReader<'a> {
-        FrameReader {
-            path: &segment.path,
-            data: &self.data,
-            start: 0,
-            salt: segment.salt,
-        }
     }
 }

@@ -1,11 +1,15 @@
 //! Rebuilding the log from its frames.
 
+use std::path::Path;
+
+use raftery_fs::Fs;
 use raftery_raft::{Entry, HardState, LogId, LogIndex};
 
 use crate::WalError;
 use crate::entry::{self, EntryError};
-use crate::frame::{FrameKind, FrameReader, LogState};
+use crate::frame::{FrameKind, LogState};
 use crate::log_segments::LogSegments;
+use crate::scan::SegmentScan;
 use crate::segment::DATA_START;
 
 /// The log's contents, rebuilt from the frames that were read so far.
@@ -51,11 +55,12 @@ pub(crate) struct InvalidFrame {
 
 impl Replay {
     /// Reads segment `number` and applies its complete batches and other frames in order.
-    pub(crate) fn replay_segment(
+    pub(crate) fn replay_segment<F: Fs>(
         &mut self,
         number: u64,
-        frames: &FrameReader<'_>,
+        frames: &mut SegmentScan<F>,
     ) -> Result<ReplayStop, WalError> {
+        let path = frames.path().to_path_buf();
         let mut offset = DATA_START;
         loop {
             let unit_offset = offset;
@@ -69,10 +74,10 @@ impl Replay {
                     unit_sequence: sequence,
                 }));
             };
-            let unit_sequence = frame.sequence;
+            let (unit_sequence, kind) = (frame.sequence, frame.kind);
             offset = frame.next;
             let mut sequence = unit_sequence;
-            let malformed = |reason| malformed_error(frames, unit_offset, reason);
+            let malformed = |reason| malformed_error(&path, unit_offset, reason);
             if unit_offset == DATA_START && frame.kind != FrameKind::Seal {
                 return Err(malformed("a segment doesn't begin with a seal"));
             }
@@ -106,15 +111,14 @@ impl Replay {
                             return Err(malformed("a batch contains a frame that is not an entry"));
                         }
                         let entry = entry::decode(frame.payload);
-                        entries.push(entry.map_err(|error| entry_error(frames, offset, error))?);
+                        entries.push(entry.map_err(|error| entry_error(&path, offset, error))?);
                         offset = frame.next;
                     }
-                    self.apply_unit(frame.kind, &state, entries)
-                        .map_err(malformed)?;
+                    self.apply_unit(kind, &state, entries).map_err(malformed)?;
                     if is_batch {
                         self.last_batch = sequence;
                     }
-                    if frame.kind == FrameKind::End {
+                    if kind == FrameKind::End {
                         self.sequence = Some(sequence);
                         return Ok(ReplayStop::End);
                     }
@@ -216,21 +220,21 @@ pub(crate) fn last_if_contiguous(
     Ok(entries.last().map(|entry| entry.id))
 }
 
-fn malformed_error(frames: &FrameReader<'_>, offset: u64, reason: &'static str) -> WalError {
+fn malformed_error(path: &Path, offset: u64, reason: &'static str) -> WalError {
     WalError::Malformed {
-        file: frames.path.to_path_buf(),
+        file: path.to_path_buf(),
         offset,
         reason,
     }
 }
 
-fn entry_error(frames: &FrameReader<'_>, offset: u64, error: EntryError) -> WalError {
+fn entry_error(path: &Path, offset: u64, error: EntryError) -> WalError {
     let (what, value) = match error {
         EntryError::UnknownVersion(version) => ("entry version", version),
         EntryError::UnknownKind(kind) => ("entry kind", kind),
-        EntryError::Malformed => return malformed_error(frames, offset, "invalid entry"),
+        EntryError::Malformed => return malformed_error(path, offset, "invalid entry"),
     };
-    let file = frames.path.to_path_buf();
+    let file = path.to_path_buf();
     WalError::Unsupported {
         file,
         offset,

@@ -72,4 +72,4 @@ pub use report::{
     FIRST_CLOUD_SEED, FIRST_LOW_MEMORY_SEED, NO_PANIC, Options, Reads, Report, Violation,
 };
 pub use trace::Listener;
-pub use world::{has_straggler_beside_few_bytes, run, run_tenants, run_traced};
+pub use world::{has_straggler_beside_few_bytes, run, run_tenants, run_traced, run_uneven_links};

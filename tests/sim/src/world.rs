@@ -74,6 +74,21 @@ pub fn run_tenants(options: Options) -> Result<Report, Violation> {
     World::new(options, Trace(None)).run(|world| world.run_many_connections(with_one))
 }
 
+/// Runs a cloud in which small writes fill the leader's link. One follower has the first of `shares` of the usual
+/// bandwidth for a second, and then the other. Returns the writes of a quiet client of that follower in the last
+/// three of ten seconds, and the number of all committed entries.
+///
+/// # Errors
+/// Same as [`run`].
+pub fn run_uneven_links(options: Options, shares: [f64; 2]) -> Result<(u64, u64), Violation> {
+    let mut counts = (0, 0);
+    World::new(options, Trace(None)).run(|world| {
+        counts = world.run_uneven_links(shares)?;
+        Ok(())
+    })?;
+    Ok(counts)
+}
+
 /// Returns true if in the cloud of this seed a member misses entries while a few writes fill short, narrow links.
 #[must_use]
 pub fn has_straggler_beside_few_bytes(seed: u64) -> bool {

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use raftery_sim::{FIRST_CLOUD_SEED, Options, Reads, Report, quotas, run, run_tenants};
+use raftery_sim::{
+    FIRST_CLOUD_SEED, Options, Reads, Report, quotas, run, run_tenants, run_uneven_links,
+};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=400;
 const CLOUD_SEEDS: u64 = 60;
@@ -65,6 +67,34 @@ fn fifty_connections_do_not_slow_down_another_user() {
     let run_case = |seed| run_tenants(Options::new(seed, EVENTS)).err();
     let violations = Vec::from_iter((FIRST_CLOUD_SEED..).take(12).filter_map(run_case));
     assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
+fn a_follower_keeps_up_on_a_full_link_unless_it_is_slow() {
+    // Without its shortcuts, a leader makes no pauses.
+    let run_both = |shares| {
+        let counts = [false, true].map(|takes_shortcuts| {
+            let options = Options {
+                takes_shortcuts,
+                ..Options::new(FIRST_CLOUD_SEED, EVENTS)
+            };
+            run_uneven_links(options, shares).unwrap_or_else(|violation| panic!("{violation}"))
+        });
+        println!("{shares:?}: {counts:?}");
+        counts
+    };
+    let [(_, entries_before), (quiet_even, entries_even)] = run_both([1.0, 1.0]);
+    assert!(entries_even * 100 >= entries_before * 97);
+    for shares in [[0.1, 1.0], [0.85, 0.85]] {
+        let [(quiet_before, _), (quiet, entries)] = run_both(shares);
+        assert!(quiet_before * 3 < quiet_even && quiet * 3 >= quiet_even * 2);
+        assert!(entries * 10 >= entries_even * 9);
+    }
+    let [(_, entries_before), (_, entries)] = run_both([0.2, 0.2]);
+    assert!(
+        entries * 100 >= entries_before * 92,
+        "useless pauses may take 0.8 of the first ten seconds"
+    );
 }
 
 /// `SEEDS` sets the number of runs.

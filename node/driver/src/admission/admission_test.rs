@@ -119,6 +119,31 @@ fn an_idle_window_shrinks_again() {
 }
 
 #[test]
+fn only_slower_commits_widen_the_window_after_a_pause() {
+    let (mut admission, mut now) = (Admission::<()>::new(), Instant::default());
+    // A lone write follows a pause, and then large ones fill a link of 500 kB/s.
+    let mut burst = |first_bytes: usize, sync_ms: u64| {
+        for _ in 0..6 {
+            now = now + ms(1_000);
+            admission.age(now);
+        }
+        for bytes in [first_bytes, 100_000, 100_000] {
+            admission.on_admitted(now, id(0), UserId::NONE, bytes);
+            now = now + ms(sync_ms + bytes as u64 / 500);
+            admission.on_committed(now, id(0));
+        }
+        admission.window_bytes()
+    };
+    let usual = burst(100, 4);
+    assert_eq!([(); 3].map(|()| burst(20_000, 4)), [usual; 3]);
+    burst(20_000, 100);
+    assert!(
+        burst(20_000, 100) > 2 * usual,
+        "the followers' disks are slow"
+    );
+}
+
+#[test]
 fn tiny_writes_of_one_connection_share_a_turn() {
     let mut admission = Admission::new();
     for _ in 0..3 {

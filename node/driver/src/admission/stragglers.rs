@@ -60,6 +60,12 @@ impl Stragglers {
         member.unsure_looks = 2 * LOOKS;
     }
 
+    /// Returns true if writes have mostly filled the links of late, and aren't limited.
+    pub(crate) fn leaves_links_full(&self) -> bool {
+        let full = self.looks.iter().filter(|it| it.full_rate.is_some());
+        self.rate.is_none() && full.count() > LOOKS / 2
+    }
+
     /// `answering` has the last index of each member that answers. Returns the limit on writes, in bytes a second.
     pub(crate) fn update(
         &mut self,

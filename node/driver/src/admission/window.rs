@@ -7,6 +7,7 @@
 //!
 //! The time without a queue must not come from writes that have queued. Otherwise queue and window would widen
 //! each other. It is the longer of two times: a read round and a sync; and a commit while little is under way.
+//! On a narrow link even that little takes long, so its transfer never raises the time.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -32,6 +33,8 @@ const ROOM_BYTES_MIN: usize = 4 << 10;
 const RATE_PERIOD: Duration = Duration::from_secs(1);
 /// A shortest time counts for one to two of these periods, and for as long as there is no other.
 const TIME_PERIOD: Duration = Duration::from_secs(5);
+/// The same for the rate of the links.
+const PEAK_PERIOD: Duration = Duration::from_secs(60);
 
 /// Invariants: `committed <= admitted`. The difference is under way.
 #[derive(Debug, Default)]
@@ -47,6 +50,8 @@ pub(super) struct Window {
     round_trips: Highest<Reverse<Duration>>,
     syncs: Highest<Reverse<Duration>>,
     light_commits: Highest<Reverse<Duration>>,
+    /// The bytes that were committed in a second while much was under way.
+    peak_rates: Highest<u64>,
 }
 
 /// A write that is under way, and the state of the window when it was admitted.
@@ -97,14 +102,19 @@ impl Window {
     pub(super) fn on_committed(&mut self, now: Instant, ticket: &Ticket) {
         self.committed += ticket.bytes;
         self.progressed_at = now;
+        let bytes = self.committed - ticket.committed;
         if self.admitted - ticket.committed <= LIGHT_BYTES_MAX {
-            let took = Reverse(now.since(ticket.admitted_at));
-            self.light_commits.add(now, TIME_PERIOD, took);
+            let took = self.without_transfer(now.since(ticket.admitted_at), bytes);
+            self.light_commits.add(now, TIME_PERIOD, Reverse(took));
         }
         // Earlier writes began to travel before this one was admitted, so the time counts from the last progress.
         let (held, took) = (self.held_time(), now.since(ticket.progressed_at));
+        if bytes > LIGHT_BYTES_MAX {
+            let rate = bytes as f64 / took.as_secs_f64();
+            self.peak_rates.add(now, PEAK_PERIOD, rate as u64);
+        }
         let factor = held.div_duration_f64(took).min(GROWTH_MAX);
-        let size = (self.committed - ticket.committed) as f64 * factor;
+        let size = bytes as f64 * factor;
         self.sizes
             .add(now, held.max(RATE_PERIOD), (size as usize, held));
     }
@@ -124,6 +134,18 @@ impl Window {
     pub(super) fn age(&mut self, now: Instant) {
         let held = self.held_time();
         self.sizes.add(now, held.max(RATE_PERIOD), (0, held));
+    }
+
+    /// Returns the time of a light commit without the transfer of its bytes. The links may be faster than any rate so
+    /// far, so this estimate never lowers the shortest time.
+    fn without_transfer(&self, took: Duration, bytes: usize) -> Duration {
+        let (Some(rate @ 1..), Some(Reverse(known))) =
+            (self.peak_rates.get(), self.light_commits.get())
+        else {
+            return took;
+        };
+        let transfer = Duration::from_secs_f64(bytes as f64 / rate as f64);
+        took.saturating_sub(transfer).max(known.min(took))
     }
 
     /// Returns the time whose commits fit into the window.

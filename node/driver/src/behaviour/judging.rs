@@ -248,6 +248,12 @@ impl MemberJudge {
         distance.add(now, DISTANCE_PERIOD, Reverse(took));
     }
 
+    /// Returns the round trip to a peer, without queues.
+    pub(super) fn distance_to(&self, peer: MemberId) -> Duration {
+        let shortest = self.distances.get(&peer).and_then(Highest::get);
+        shortest.unwrap_or_default().0
+    }
+
     /// Returns the round trip to the nearer half of the peers, without queues.
     pub(super) fn distance_to_majority(&self) -> Duration {
         let mut longest_first = Vec::from_iter(self.distances.values().filter_map(Highest::get));

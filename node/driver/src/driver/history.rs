@@ -226,6 +226,12 @@ impl<C: Clients> Driver<C> {
             });
         }
         self.work.behaviour.on_receive(now, &message);
+        if let MessageBody::AppendAccepted { matched, .. } = message.body
+            && message.term == self.work.term
+            && self.raft.membership().contains(message.from)
+        {
+            self.on_accepted(now, message.from, matched);
+        }
         self.new_reads += usize::from(matches!(message.body, MessageBody::ReadIndex { .. }));
         self.raft.step(now, message)
     }

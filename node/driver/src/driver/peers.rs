@@ -39,6 +39,16 @@ impl<C: Clients> Driver<C> {
         self.streams.is_newest(from, stream)
     }
 
+    /// Called before the first turn of a member's first start. A founder then listens for a leader, and for evidence
+    /// that its disk was rolled back, only until all other voters have answered that they don't lead.
+    pub fn on_first_start(&mut self) {
+        if self.raft.status().term == raftery_raft::Term(1) {
+            let mut voters = self.raft.membership().voters.clone();
+            voters.remove(&self.work.me);
+            self.awaited_founders = Some(voters);
+        }
+    }
+
     /// Called when `peer` has accepted this member's data stream, before anything is sent on it. `start` identifies
     /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
     pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
@@ -49,6 +59,8 @@ impl<C: Clients> Driver<C> {
         self.stragglers.on_interrupted(peer);
         if let Some(end) = leader_log_end {
             self.work.entries.on_connected(peer, end);
+        } else if let Some(voters) = &mut self.awaited_founders {
+            voters.remove(&peer);
         }
         self.work.behaviour.on_peer_connected(peer, start);
         self.work.lease_clock.on_peer_connected();

@@ -19,7 +19,7 @@ use tracing::{debug, info};
 
 use super::ready::{Awaiting, Origin, Pending};
 use super::{Driver, Facts};
-use crate::admission::{Look, Source, Stragglers, UserId};
+use crate::admission::{Look, Pauses, Source, Stragglers, UserId};
 use crate::clients::{
     CALLER_CONNECTION_BITS, Clients, Proposal, Waiter, WriteError, request_timeout,
 };
@@ -242,6 +242,24 @@ impl<C: Clients> Driver<C> {
             full_rate: self.work.admission.full_rate(reach),
         };
         self.stragglers.update(now, look, &answering)
+    }
+
+    /// Called when a follower acknowledges entries of the present term.
+    pub(super) fn on_accepted(&mut self, now: Instant, from: MemberId, matched: LogIndex) {
+        let may_pause = self.work.takes_shortcuts && self.stragglers.leaves_links_full();
+        let round_trip = may_pause.then(|| self.work.behaviour.distance_to(from));
+        self.pauses.on_accepted(now, from, matched, round_trip);
+    }
+
+    pub(super) fn update_pauses(&mut self, now: Instant) {
+        if !self.work.is_leader() {
+            self.pauses = Pauses::default();
+            return self.work.admission.set_paused(false);
+        }
+        let indexes = [self.raft.commit(), self.raft.last_index()];
+        let reach = || self.work.behaviour.distance_to_majority();
+        let is_paused = self.pauses.update(now, indexes, reach);
+        self.work.admission.set_paused(is_paused);
     }
 
     fn on_dequeued(&mut self, pending: &Pending<C::Writer>) {

@@ -20,6 +20,21 @@ impl Raft {
         }
     }
 
+    /// Shortens the wait after a start, because all other voters have answered and none leads. A tenth of a heartbeat
+    /// interval remains for the rest of their answers. A wait for promises is never shortened.
+    pub fn shorten_listening(&mut self, now: Instant) {
+        self.advance_clock(now);
+        let until = self.now + self.config.heartbeat_interval / 10;
+        if !self.has_promised
+            && until < self.promises.may_vote_from()
+            && let Some(attempts) = &mut self.timer.first_attempts
+            && !attempts.follow_a_loss
+        {
+            attempts.advance(self.promises.may_vote_from().since(until));
+            self.promises.end_start_wait(until);
+        }
+    }
+
     /// Returns the time at which the election timer fires.
     ///
     /// A follower's timeout is at least as long as its promise to the leader. So a promise delays

@@ -70,6 +70,11 @@ impl FirstAttempts {
         }
     }
 
+    /// Makes the next attempt due so much earlier.
+    pub(super) fn advance(&mut self, by: Duration) {
+        self.due = Instant(self.due.0.saturating_sub(by));
+    }
+
     /// Returns the attempts that are left after one at `now`.
     pub(super) fn after(self, now: Instant) -> Option<Self> {
         let due = now + self.interval;

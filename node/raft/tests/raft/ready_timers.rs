@@ -68,6 +68,32 @@ fn delayed(number: u64, delay: Duration) -> Heartbeat {
 const BOUND: Duration = Duration::from_secs(2);
 
 #[test]
+fn listening_can_be_shortened_but_not_a_wait_for_promises() {
+    let first_attempt = |has_promised, shortens| {
+        let mut disk = bootstrapped(&[A, B, C]);
+        disk.hard_state.has_promised = has_promised;
+        let settings = RaftConfig {
+            promise_max: PROMISE_MAX,
+            ..config(A)
+        };
+        let mut raft = Raft::new(at(0), settings, disk);
+        raft.take_ready().expect("the status and the first entry");
+        raft.on_applied(at(0), LogIndex(1));
+        if shortens {
+            raft.shorten_listening(at(0));
+        }
+        let asks = |now: &Instant| {
+            raft.tick(*now);
+            raft.status().role == RoleKind::PreCandidate
+        };
+        (0..10_000).map(at).find(asks).expect("it campaigns").0
+    };
+    assert_eq!(first_attempt(false, false), HEARTBEAT_INTERVAL * 5);
+    assert_eq!(first_attempt(false, true), HEARTBEAT_INTERVAL / 10);
+    assert!(first_attempt(true, true) >= PROMISE_MAX);
+}
+
+#[test]
 fn changed_timers_move_the_next_election_immediately() {
     let mut raft = member(B);
     let due = raft.next_deadline();

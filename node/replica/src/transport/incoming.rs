@@ -131,6 +131,9 @@ impl PeerStreams {
             Lane::Control => self.build_notice(peer_notice::Kind::Accepted),
         };
         let _ = notices.send(Ok(answer)).await;
+        if let Some(link) = self.links.get(from) {
+            link.on_called(hello.start);
+        }
         let incoming = IncomingStream {
             streams: Arc::clone(self),
             caller,
@@ -145,6 +148,13 @@ impl PeerStreams {
     fn removal_notice(&self, to: MemberId) -> Option<proto::PeerNotice> {
         let is_removed = self.status.borrow().membership.removed.contains(&to);
         is_removed.then(|| self.build_notice(peer_notice::Kind::Removed))
+    }
+
+    /// Returns when the driver has ended, and its last messages have had the time to reach `peer`. An open stream
+    /// would then only delay the exit.
+    async fn stopped(self: Arc<Self>, peer: MemberId) {
+        self.events.closed().await;
+        tokio::time::sleep(self.links.round_trip(peer).unwrap_or_default()).await;
     }
 
     fn check_handshake(&self, hello: &proto::Handshake) -> Result<(), Status> {
@@ -337,12 +347,14 @@ impl IncomingStream {
         // The pieces that had arrived at the last tick, and whether a ping has come since.
         let (mut pieces, mut has_ping) = (0, false);
         let mut silence = Duration::ZERO;
+        let mut stopped = std::pin::pin!(Arc::clone(&self.streams).stopped(self.caller.id));
         loop {
             let next = tokio::select! {
                 next = frames.message() => {
                     silence = Duration::ZERO;
                     next
                 }
+                () = &mut stopped => return,
                 _ = ticks.tick() => {
                     silence += PING_INTERVAL;
                     if std::mem::replace(&mut pieces, arrival.pieces()) < pieces {

@@ -1,10 +1,12 @@
 //! Measures the connections to other members.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use raftery_raft::MemberId;
+use tokio::sync::Notify;
 
 use crate::metrics::steps::Step;
 use crate::metrics::{Counter, Family, Gauge, Histogram, Labels, Metrics, exponential_buckets};
@@ -34,6 +36,9 @@ pub(super) struct Link {
     pub(super) received_bytes: Counter,
     pub(super) failures: Counter,
     pub(super) is_active: Gauge,
+    /// Notified when a new process of the member calls.
+    pub(super) started: Notify,
+    last_start: AtomicU64,
     round_trip_seconds: Histogram,
     round_trips: Mutex<VecDeque<(Instant, Duration)>>,
 }
@@ -81,6 +86,8 @@ impl Links {
             received_bytes: self.received_bytes.get_or_create_owned(&from),
             failures: self.failures.get_or_create_owned(&to),
             is_active: self.active.get_or_create_owned(&ends),
+            started: Notify::new(),
+            last_start: AtomicU64::new(0),
             round_trip_seconds: self.round_trip_seconds.get_or_create_owned(&to),
             round_trips: Mutex::default(),
         };
@@ -132,6 +139,14 @@ impl Links {
 }
 
 impl Link {
+    /// Called when the member's process `start` opens a stream. Only the first one counts, so that two members that
+    /// refuse each other's answers still pause between their attempts.
+    pub(super) fn on_called(&self, start: u64) {
+        if self.last_start.swap(start, Ordering::Relaxed) != start {
+            self.started.notify_waiters();
+        }
+    }
+
     pub(super) fn on_round_trip(&self, took: Duration) {
         self.round_trip_seconds.observe(took.as_secs_f64());
         self.present_round_trips().push_back((Instant::now(), took));
@@ -151,6 +166,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_process_ends_the_pause_before_reconnecting() {
+        let link = Links::new(MemberId(1), &Metrics::new()).add(MemberId(2));
+        let wakes = |start| {
+            let started = link.started.notified();
+            link.on_called(start);
+            futures::FutureExt::now_or_never(started).is_some()
+        };
+        assert_eq!([7, 7, 8].map(wakes), [true, false, true]);
+    }
 
     #[test]
     fn a_removed_member_leaves_no_series() {

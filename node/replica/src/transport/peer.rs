@@ -67,7 +67,7 @@ impl PeerTask {
         // the peer was unreachable before.
         let mut log_limit = LogLimit::default();
         for url in self.urls.iter().cycle() {
-            let began = clock::now();
+            let (began, started) = (clock::now(), self.link.started.notified());
             match self
                 .stream(url, &mut queue, &mut control, &mut was_connected)
                 .await
@@ -91,7 +91,10 @@ impl PeerTask {
                     }
                 }
             }
-            tokio::time::sleep(pause).await;
+            if tokio::time::timeout(pause, started).await.is_ok() {
+                // The queued heartbeats tell the new process who leads.
+                continue;
+            }
             pause = RECONNECT_PAUSE.min(pause * 2);
             // Raft repeats the messages that still matter.
             let (_, is_closed) = self.refuse_commands(&mut queue).await;

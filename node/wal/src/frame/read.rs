@@ -31,6 +31,16 @@ pub(crate) struct FramesAfterInvalid {
     pub(crate) end: u64,
 }
 
+impl FramesAfterInvalid {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.watermark = self.watermark.max(other.watermark);
+        self.end = self.end.max(other.end);
+        if self.newest.map(|it| it.0) < other.newest.map(|it| it.0) {
+            self.newest = other.newest;
+        }
+    }
+}
+
 /// Reads the frames of one segment, or of a part of it.
 pub(crate) struct FrameReader<'a> {
     /// The file's path, for errors.
@@ -88,6 +98,13 @@ impl<'a> FrameReader<'a> {
         }))
     }
 
+    /// Returns true if `data` has all bytes that the header at `offset` claims, even if that is invalid.
+    pub(crate) fn holds(&self, offset: u64) -> bool {
+        self.raw_header(offset).is_some_and(|header| {
+            offset + frame_bytes(u32_at(header, 16) as usize) <= self.start + self.data.len() as u64
+        })
+    }
+
     /// Returns where the frame at `offset` ends. Without a valid header, it counts as empty.
     pub(crate) fn end(&self, offset: u64) -> u64 {
         let payload = self
@@ -102,9 +119,9 @@ impl<'a> FrameReader<'a> {
     /// they have another salt.
     pub(crate) fn find_valid_frames(&self, from: u64, sequence: u64) -> FramesAfterInvalid {
         let mut result = FramesAfterInvalid::default();
-        let end = self.start + self.data.len() as u64;
-        for offset in (from..end.saturating_sub(FRAME_HEADER_BYTES as u64 - 1)).step_by(8) {
-            // Do the cheap checks first: a segment has eight million possible offsets.
+        let mut next = from;
+        while let Some(offset) = self.next_candidate(next) {
+            next = offset + 8;
             let Some(raw) = self.raw_header(offset) else {
                 break;
             };
@@ -116,7 +133,7 @@ impl<'a> FrameReader<'a> {
                 continue;
             }
             let len = u32_at(raw, 16) as usize;
-            result.end = result.end.max((offset + frame_bytes(len)).min(end));
+            result.end = result.end.max(offset + frame_bytes(len));
             if !kind.has_state() || len != STATE_BYTES {
                 continue;
             }
@@ -132,6 +149,15 @@ impl<'a> FrameReader<'a> {
             }
         }
         result
+    }
+
+    /// Returns the first offset from `from` on where a header would have a known kind. This loop must stay tight: a
+    /// segment has eight million possible offsets.
+    fn next_candidate(&self, from: u64) -> Option<u64> {
+        let last_words = self.data.get(self.position_in_data(from)? + 16..)?;
+        let mut words = last_words.as_chunks::<8>().0.iter();
+        let skipped = words.position(|word| FrameKind::from_byte(word[4]).is_some())?;
+        Some(from + 8 * skipped as u64)
     }
 
     /// Position of `offset` in `data`; it may lie beyond the end.

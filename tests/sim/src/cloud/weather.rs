@@ -112,6 +112,11 @@ impl Weather {
         }
     }
 
+    /// Leaves a member this share of the usual bandwidth. Its turns on the other members' cards shrink alike.
+    pub(crate) fn narrow(&mut self, id: MemberId, share: f64) {
+        self.narrow = Some((id, self.bytes_per_second * share));
+    }
+
     /// Makes all links fast, so that members that lag catch up soon.
     pub(crate) fn clear(&mut self) {
         (self.bytes_per_second, self.narrow) = (1e9, None);

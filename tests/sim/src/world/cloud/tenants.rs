@@ -1,7 +1,4 @@
 //! Two users share full links. The busy one has 50 writers, on one connection or on 50.
-//!
-//! Each of the two runs needs a new cluster. The leader's write window depends on the commits that it has measured
-//! before, and a wider window slows down the quiet user beside any number of connections.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -74,6 +71,25 @@ impl World<'_> {
         self.converge()
     }
 
+    /// See [`crate::run_uneven_links`].
+    pub(in crate::world) fn run_uneven_links(
+        &mut self,
+        shares: [f64; 2],
+    ) -> Result<(u64, u64), BrokenProperty> {
+        let (mut quiet, mut busy) = self.place_tenants()?;
+        let leader = self.leader().expect("all members serve");
+        (quiet.member, quiet.bytes) = (MemberId(leader.0 % 3 + 1), 100);
+        for writer in &mut busy {
+            (writer.member, writer.bytes) = (leader, 4_000);
+        }
+        for (share, seconds) in shares.into_iter().zip([1, 6]) {
+            self.cloud().weather.narrow(quiet.member, share);
+            self.write_for(Duration::from_secs(seconds), &mut quiet, &mut busy)?;
+        }
+        let count = self.write_for(MEASURED_TIME, &mut quiet, &mut busy)?;
+        Ok((count, self.running(leader).driver.raft().commit().0))
+    }
+
     /// Starts the cluster. Returns the quiet writer and the busy ones, each with its own connection.
     fn place_tenants(&mut self) -> Result<(Writer, Vec<Writer>), BrokenProperty> {
         let weather = Weather::steady();
@@ -108,13 +124,23 @@ impl World<'_> {
         mut quiet: Writer,
         mut busy: Vec<Writer>,
     ) -> Result<u64, BrokenProperty> {
-        let (start, mut count) = (self.now + WARM_UP_TIME, 0);
-        while self.now < start + MEASURED_TIME {
+        self.write_for(WARM_UP_TIME, &mut quiet, &mut busy)?;
+        self.write_for(MEASURED_TIME, &mut quiet, &mut busy)
+    }
+
+    fn write_for(
+        &mut self,
+        time: Duration,
+        quiet: &mut Writer,
+        busy: &mut [Writer],
+    ) -> Result<u64, BrokenProperty> {
+        let (end, mut count) = (self.now + time, 0);
+        while self.now < end {
             if self.cloud().calls.len() <= busy.len() {
-                for writer in &mut busy {
+                for writer in &mut *busy {
                     self.write_if_idle(writer)?;
                 }
-                count += u64::from(self.write_if_idle(&mut quiet)? && self.now >= start);
+                count += u64::from(self.write_if_idle(quiet)?);
             }
             self.next_event()?;
         }
