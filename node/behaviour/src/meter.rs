@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::observation::{Link, MemberId, Report};
+use crate::observation::{Link, MemberId, RETRANSMISSION_MICROS, Report};
 use crate::samples::{Samples, whole_micros, whole_millis};
 
 /// Number of uncommitted entries whose arrival is remembered. The commit time of further ones isn't
@@ -88,10 +88,17 @@ impl LocalMonitor {
     ) -> Report {
         let links = self.links.iter_mut().filter_map(|(peer, samples)| {
             let min_micros = samples.min()?;
+            let times = samples.finish_window()?;
+            // The percentile leaves out the longest ping, which is often the only sign of loss on an idle link.
+            let has_lost = times.max_micros - min_micros >= RETRANSMISSION_MICROS / 10 * 9;
             Some(Link {
                 peer: *peer,
                 min_micros,
-                p95_micros: samples.finish_window()?.p95_micros,
+                p95_micros: if has_lost {
+                    times.max_micros
+                } else {
+                    times.p95_micros
+                },
             })
         });
         // If the leader committed nothing, report how long the oldest entry has waited.

@@ -94,6 +94,9 @@ pub struct Report {
     pub repairs: u32,
 }
 
+/// Linux repeats a lost packet after this time at the earliest.
+pub(crate) const RETRANSMISSION_MICROS: u64 = 200_000;
+
 /// Round trips to another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
@@ -103,7 +106,7 @@ pub struct Link {
     /// the others are delayed by traffic on the same link, and a leader's links have the most
     /// traffic.
     pub min_micros: u64,
-    /// The 95th percentile of the round trips, in microseconds.
+    /// The 95th percentile of the round trips, in microseconds; or the longest, if that suggests a lost packet.
     pub p95_micros: u64,
 }
 

@@ -3,14 +3,15 @@
 //! A leader's links carry all entries, so under load they look slow wherever it is. Only three causes count:
 //!
 //! - **Distance**: the shortest round trips. Under load, those of the last hour.
-//! - **Worse links**: entries travel slowly, although the same load has passed quickly before.
+//! - **Worse links**: entries travel slowly, although the same load has passed quickly before. Lost packets
+//!   don't count if the other voters lose some, too.
 //! - **A starved process**: it sends its heartbeats late, and answers its followers' pings late.
 
 use std::collections::BTreeMap;
 
 use crate::circumstances::Circumstances;
 use crate::judge::{is_slower_than_others, sync_micros};
-use crate::observation::{MemberId, Observation};
+use crate::observation::{MemberId, Observation, RETRANSMISSION_MICROS};
 use crate::recent::{Recent, middle};
 use crate::scoring::Scoring;
 use crate::verdict::Reason;
@@ -21,6 +22,8 @@ const WINDOWS: usize = 7;
 const HISTORY_WINDOWS: usize = 300;
 /// which must have passed quickly in so many of them.
 const PROOF_WINDOWS_MIN: usize = 4;
+/// A link loses packets if a ping was that late in one of the last [`WINDOWS`], or in a fifth of so many.
+const LOSS_WINDOWS: usize = 20;
 /// Up to so many bytes a second queue on no link.
 const LIGHT_BYTES_MAX: u64 = 16 << 10;
 /// A successor that is slow within so many windows is no better than its predecessor.
@@ -81,7 +84,7 @@ pub(crate) struct Placement {
     me: MemberId,
     mandate: Option<Mandate>,
     voters: Vec<MemberId>,
-    links: BTreeMap<(MemberId, MemberId), Recent<Option<Trips>, WINDOWS>>,
+    links: BTreeMap<(MemberId, MemberId), Recent<Option<Trips>, LOSS_WINDOWS>>,
     work: Recent<Work, HISTORY_WINDOWS>,
     windows: u64,
     /// The longest time to a majority that was found during the trial.
@@ -206,6 +209,7 @@ impl Placement {
         if travel < scoring.felt_micros()
             || bytes <= LIGHT_BYTES_MAX / 2
             || self.present().any(|work| work.feeds_a_member)
+            || self.is_loss_everywhere(travel)
         {
             return None;
         }
@@ -224,6 +228,21 @@ impl Placement {
                 && (then.commit_micros).is_some_and(|it| is_slower_than_others(travel, it, scoring))
         };
         (pairs.filter(is_proof).count() >= PROOF_WINDOWS_MIN).then_some(travel)
+    }
+
+    /// Returns true if lost packets would delay any leader's entries by about `travel`. A loss holds up everything
+    /// behind it. So it delays most entries on a busy link, but only a few of the pings between followers.
+    fn is_loss_everywhere(&self, travel: u64) -> bool {
+        let late = RETRANSMISSION_MICROS.max(travel / 2);
+        let is_late = |trips: &Trips| trips.slow >= late && trips.shortest < travel / 2;
+        let loses = |from, to| {
+            let all = self.links.get(&pair(from, to))?.iter().flatten();
+            let is_frequent = all.filter(is_late).count() >= LOSS_WINDOWS / 5;
+            Some(u64::from(
+                is_frequent || self.trips(from, to)?.any(|it| is_late(&it)),
+            ))
+        };
+        (self.voters.iter()).all(|&from| self.to_majority(from, |to| loses(from, to)) == Some(1))
     }
 
     fn starvation(&self, scoring: &Scoring) -> Option<u64> {
@@ -256,7 +275,7 @@ impl Placement {
     }
 
     fn trips(&self, a: MemberId, b: MemberId) -> Option<impl Iterator<Item = Trips>> {
-        Some(self.links.get(&pair(a, b))?.iter().flatten())
+        Some(self.links.get(&pair(a, b))?.iter().take(WINDOWS).flatten())
     }
 
     fn slow_trip(&self, a: MemberId, b: MemberId) -> Option<u64> {

@@ -72,6 +72,18 @@ fn hours_of_jitter_or_stalling_links_cost_no_election() {
 }
 
 #[test]
+fn packet_loss_that_begins_on_all_links_keeps_the_leader() {
+    let transfers = [1, 2, 3, 4].map(|seed| {
+        let (mut cluster, _) = settled(seed, 3, USUAL);
+        (cluster.call_every, cluster.value_bytes) = (Some(ms(5)), 256);
+        cluster.watch(10);
+        cluster.noise = Noise::Stalls;
+        cluster.watch(40).hand_overs
+    });
+    assert_eq!(transfers, [0; 4]);
+}
+
+#[test]
 fn sound_clusters_blame_nobody() {
     // Seed 6 has a leader that is far away. Each other one has found a fault.
     let seeds = [1, 5, 6, 19, 37, 1068, 2000].into_iter();
