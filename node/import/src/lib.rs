@@ -21,6 +21,9 @@ mod source;
 mod step_size;
 mod users;
 
+#[cfg(test)]
+mod sender_test;
+
 pub use self::batches::{RECORD_OVERHEAD_BYTES, encode};
 pub use self::error::{SendError, SourceError};
 pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX};

@@ -40,3 +40,21 @@ impl Patience {
         now < *self.give_up_at.get_or_insert(now + PATIENCE)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stage_that_is_always_lost_ends_the_import() {
+        let attempts = |gain: u64| {
+            let (mut patience, start) = (Patience::default(), Instant::now());
+            (1..20).find(|attempt: &u32| {
+                patience.on_resumed(0);
+                patience.on_progress(100 + gain * u64::from(*attempt));
+                !patience.allows_retry(start + PATIENCE * *attempt)
+            })
+        };
+        assert_eq!((attempts(0), attempts(1)), (Some(SETBACKS_MAX + 2), None));
+    }
+}

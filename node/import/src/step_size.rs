@@ -80,6 +80,27 @@ mod tests {
     }
 
     #[test]
+    fn only_quick_full_steps_overlap_and_only_within_the_memory() {
+        for (bytes_max, bytes, took_ms, expected) in [
+            (usize::MAX, STEP_BYTES, 50, 3),
+            (usize::MAX, STEP_BYTES, 2_000, 1),
+            (usize::MAX, STEP_BYTES_MIN, 50, 1),
+            (usize::MAX, 5 * STEP_BYTES, 50, 1),
+            (2 * STEP_BYTES, STEP_BYTES, 50, 2),
+            (0, STEP_BYTES, 50, 1),
+        ] {
+            let mut window = Window::new(bytes_max);
+            window.on_sent(bytes);
+            assert!(!window.has_room());
+            window.on_answered(bytes, Duration::from_millis(took_ms));
+            while window.has_room() {
+                window.on_sent(bytes);
+            }
+            assert_eq!(window.steps, expected, "{window:?}");
+        }
+    }
+
+    #[test]
     fn steps_follow_the_bandwidth_and_not_the_distance() {
         let size = StepSize::default();
         assert!(send(&size, 62_500.0, 0.0) < 3.1);

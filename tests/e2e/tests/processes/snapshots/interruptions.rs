@@ -1,5 +1,9 @@
 //! Processes are killed during an import, and data changes during a snapshot.
 
+mod members;
+mod steps;
+mod trial;
+
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 

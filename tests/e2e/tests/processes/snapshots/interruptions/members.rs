@@ -1,0 +1,133 @@
+//! The data of an import reaches members that are absent, new, old or short of space.
+
+use std::cell::Cell;
+
+use anyhow::ensure;
+use raftery_e2e::bare::{Cluster, Node};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::volume::Volume;
+use raftery_e2e::wait;
+use raftery_proto::imports::step_request::Step;
+use raftery_proto::imports::{Stage, StepRequest};
+use tonic::Status;
+
+use super::trial::{Saved, Trial, has_data_in_wal};
+use crate::snapshots::{TIMEOUT, import, start, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absent_and_new_members_get_data_that_no_wal_has() -> Outcome {
+    let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
+    let trial = Trial::start(&saved, &mut cluster, false).await?;
+    // The cluster version rises only while all members run.
+    let open = StepRequest {
+        source: None,
+        step: Some(Step::Stage(Stage::default())),
+    };
+    wait::until("the cluster takes stages", TIMEOUT, async || {
+        Ok(trial.step(open.clone()).await?)
+    })
+    .await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let absent = (leader + 1) % 3;
+    cluster.nodes[absent].kill()?;
+    import(&cluster.nodes[leader], &saved.file, &[]).await?;
+    cluster.nodes[absent].start()?;
+    trial.watched(saved.check(&mut cluster)).await?;
+
+    cluster.add_node();
+    wait::until("the member is added", TIMEOUT, async || {
+        let mut client = cluster.nodes[leader].client().await?;
+        Ok(client
+            .member_add([cluster.nodes[3].peer_url()], None)
+            .await?)
+    })
+    .await?;
+    cluster.nodes[3].start()?;
+    saved.check(&mut cluster).await?;
+    for node in &mut cluster.nodes {
+        node.kill()?;
+        assert!(!has_data_in_wal(node)?, "{}", node.name);
+    }
+    start(&mut cluster).await?;
+    Ok(saved.check(&mut cluster).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_load_their_own_files_without_the_wal() -> Outcome {
+    let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
+    cluster.set("import-file", &text(&saved.file));
+    start(&mut cluster).await?;
+    saved.check(&mut cluster).await?;
+    for node in &mut cluster.nodes {
+        node.kill()?;
+        assert!(!has_data_in_wal(node)?, "{}", node.log());
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_through_the_log_continues_after_an_upgrade() -> Outcome {
+    let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
+    let trial = Trial::start(&saved, &mut cluster, true).await?;
+    let has_records = Cell::new(false);
+    let old_member = async |request: StepRequest| match request.step {
+        Some(Step::Stage(_)) => Err(Status::invalid_argument(
+            "the source or the step is missing",
+        )),
+        _ if has_records.get() => Err(Status::permission_denied("the test interrupts it")),
+        _ => (trial.step(request).await).inspect(|now| has_records.set(now.newest.is_some())),
+    };
+    assert!(trial.send(old_member).await.is_err() && has_records.get());
+    cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+    cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    trial
+        .watched(trial.send(async |request| trial.step(request).await))
+        .await?;
+    saved.check(&mut cluster).await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    assert!(has_data_in_wal(&cluster.nodes[leader])?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disks_stop_an_import_until_there_is_room() -> Outcome {
+    const VOLUME_BYTES: u64 = 256 << 20;
+    let (saved, mut cluster) = (Saved::new(6).await?, Cluster::new(3)?);
+    let (directory, mut volumes) = (cluster.directory().to_owned(), Vec::new());
+    for node in &mut cluster.nodes {
+        let volume = Volume::mount(&directory, &format!("{}-volume", node.name), VOLUME_BYTES)?;
+        node.set_data_parent(volume.directory());
+        volumes.push(volume);
+    }
+    let trial = Trial::start(&saved, &mut cluster, false).await?;
+    let is_filled = Cell::new(false);
+    let fill_midway = async |request: StepRequest| {
+        let now = trial.step(request).await?;
+        if now.done_bytes > 0 && !is_filled.replace(true) {
+            let filled = volumes.iter().try_for_each(|it| it.leave_free(0));
+            filled.expect("the volumes can be filled");
+        }
+        Ok(now)
+    };
+    let make_room = async {
+        wait::until("the import names the cause", TIMEOUT, async || {
+            ensure!(
+                trial
+                    .last_error
+                    .borrow()
+                    .contains("database space exceeded")
+            );
+            Ok(())
+        })
+        .await?;
+        ensure!(trial.count_serving().await? == 0);
+        volumes
+            .iter()
+            .try_for_each(|it| it.leave_free(VOLUME_BYTES))
+    };
+    trial
+        .watched(async { tokio::try_join!(trial.send(fill_midway), make_room).map(drop) })
+        .await?;
+    saved.check(&mut cluster).await?;
+    Ok(cluster.nodes.iter_mut().try_for_each(Node::kill)?)
+}
