@@ -59,13 +59,18 @@ impl Session {
             self.finishing.set(step.source);
         }
         let take = async |channel| ImportClient::new(channel).step(step.clone()).await;
-        let unanswered = Unanswered(self, self.turn.get());
+        let turn = self.turn.get();
+        let unanswered = Unanswered(self, turn);
         let answer = self.try_once(LONG_CALL_TIMEOUT, take).await;
         std::mem::forget(unanswered);
         let refusal = match answer {
             Err(status) if status.code() != Code::Unavailable => status,
             answer => return answer.map(Response::into_inner),
         };
+        // A member with a full disk takes no stage, but the others may form a quorum.
+        if refusal.code() == Code::ResourceExhausted && self.turn.get() == turn {
+            self.leave_member();
+        }
         // A refused step has had no effect.
         self.finishing.set(finishing);
         if !is_denial(&refusal) || !self.serves_clients().await {

@@ -23,9 +23,9 @@ use super::refusals::check_serves_nobody;
 use super::view::{Digest, View};
 use super::{TIMEOUT, channel, import, import_status, importer, start_waiting, text};
 
-/// The import has 48 MiB. Over the slow links it would take six seconds, which leaves time for all kills.
+/// The import has 48 MiB. Over the slow links it would take twelve seconds, which leaves time for all kills.
 const LARGE_VALUES: usize = 96;
-const LINK_BYTES_PER_SECOND: u64 = 8 << 20;
+const LINK_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// Three members that aren't started yet, and a file for them.
 struct SlowImport {
@@ -121,8 +121,10 @@ async fn an_import_continues_after_importer_and_members_are_killed() -> Outcome 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_continue_their_own_import_after_they_are_killed() -> Outcome {
+async fn old_members_continue_their_own_import_after_they_are_killed() -> Outcome {
     let mut slow = SlowImport::new().await?;
+    // Without stages, the records cross the slow links in the Raft log.
+    slow.cluster.set("test-cluster-version-max", "9");
     slow.cluster.set("import-file", &text(&slow.file));
     slow.cluster.nodes.iter_mut().try_for_each(Node::start)?;
     slow.kill_members().await?;

@@ -1,18 +1,19 @@
 //! The data of an import reaches members that are absent, new, old or short of space.
 
 use std::cell::Cell;
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::volume::Volume;
-use raftery_e2e::wait;
+use raftery_e2e::{environment, wait};
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{Stage, StepRequest};
 use tonic::Status;
 
 use super::trial::{Saved, Trial, has_data_in_wal};
-use crate::snapshots::{TIMEOUT, import, start, text};
+use crate::snapshots::{TIMEOUT, import, isolated, run, start, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn absent_and_new_members_get_data_that_no_wal_has() -> Outcome {
@@ -53,10 +54,21 @@ async fn absent_and_new_members_get_data_that_no_wal_has() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_load_their_own_files_without_the_wal() -> Outcome {
+async fn killed_members_load_their_own_files_without_the_wal() -> Outcome {
     let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
     cluster.set("import-file", &text(&saved.file));
-    start(&mut cluster).await?;
+    cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    // Nothing holds the members up, so each kill meets this step or a later one.
+    for step in ["staging the data", "the staged data matches"] {
+        let reached = async {
+            while !cluster.nodes.iter().any(|node| node.log().contains(step)) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, reached).await.context(step)?;
+        cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+        cluster.nodes.iter_mut().try_for_each(Node::start)?;
+    }
     saved.check(&mut cluster).await?;
     for node in &mut cluster.nodes {
         node.kill()?;
@@ -90,7 +102,7 @@ async fn an_import_through_the_log_continues_after_an_upgrade() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_disks_stop_an_import_until_there_is_room() -> Outcome {
+async fn full_disks_stop_an_import_until_a_quorum_has_room() -> Outcome {
     const VOLUME_BYTES: u64 = 256 << 20;
     let (saved, mut cluster) = (Saved::new(6).await?, Cluster::new(3)?);
     let (directory, mut volumes) = (cluster.directory().to_owned(), Vec::new());
@@ -109,25 +121,32 @@ async fn full_disks_stop_an_import_until_there_is_room() -> Outcome {
         }
         Ok(now)
     };
-    let make_room = async {
-        wait::until("the import names the cause", TIMEOUT, async || {
-            ensure!(
-                trial
-                    .last_error
-                    .borrow()
-                    .contains("database space exceeded")
-            );
-            Ok(())
-        })
-        .await?;
-        ensure!(trial.count_serving().await? == 0);
-        volumes
-            .iter()
-            .try_for_each(|it| it.leave_free(VOLUME_BYTES))
+    let refused = wait::until("the import names the cause", TIMEOUT, async || {
+        let error = trial.last_error.borrow();
+        ensure!(error.contains("database space exceeded"), "{error}");
+        Ok(())
+    });
+    tokio::select! {
+        ended = trial.send(fill_midway) => panic!("the import has ended with {ended:?}"),
+        refused = refused => refused?,
     };
+    assert_eq!(trial.count_serving().await?, 0);
+
+    // The leader's disk stays full, and the importer tries that member first.
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let mut urls = cluster.client_urls();
+    urls.swap(0, leader);
+    volumes.swap(0, leader);
+    for volume in &volumes[1..] {
+        volume.leave_free(VOLUME_BYTES)?;
+    }
+    let mut command = isolated(&environment::raftery()?);
+    command.arg("import").arg(&saved.file);
+    command.env("ETCDCTL_ENDPOINTS", urls.join(","));
     trial
-        .watched(async { tokio::try_join!(trial.send(fill_midway), make_room).map(drop) })
+        .watched(async { run(command).await.map(drop) })
         .await?;
-    saved.check(&mut cluster).await?;
+    volumes[0].leave_free(VOLUME_BYTES)?;
+    trial.watched(saved.check(&mut cluster)).await?;
     Ok(cluster.nodes.iter_mut().try_for_each(Node::kill)?)
 }

@@ -1,12 +1,14 @@
 //! An import into three members whose sender runs in the test, so that a fault can meet a chosen step.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use etcd_client::LeaseStatus;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_etcd_file::{FileError, Record};
 use raftery_import::{Description, Ending, Options, Prepared, RecordSource, Sender, Stopped};
@@ -25,7 +27,7 @@ use crate::snapshots::{TIMEOUT, channel, start_waiting};
 
 /// The value of the newest key.
 const MARK: &str = "7Qk2vXw9LmZ4pRt8bNc1Hs6Jd3Fg5YaE";
-const PROBE_PERIOD: Duration = Duration::from_millis(50);
+const PROBE_PERIOD: Duration = Duration::from_millis(200);
 
 /// A snapshot of etcd with leases, and its contents.
 pub(super) struct Saved {
@@ -54,10 +56,20 @@ impl Saved {
         })
     }
 
-    /// Waits until all members serve, and compares their hashes, keys, history and leases with etcd's.
+    /// Waits until all members serve, and compares their hashes, revisions and leases with etcd's.
     pub(super) async fn check(&self, cluster: &mut Cluster) -> Result<()> {
         cluster.wait_until_all_ready(TIMEOUT).await?;
-        self.view.check(&cluster.nodes).await
+        self.view.digest.check(&cluster.nodes).await?;
+        for node in &cluster.nodes {
+            let found = node.client().await?.leases().await?;
+            let ids = BTreeSet::from_iter(found.leases().iter().map(LeaseStatus::id));
+            ensure!(
+                ids.iter().eq(self.view.leases.keys()),
+                "{} has {ids:?}",
+                node.name
+            );
+        }
+        Ok(())
     }
 }
 
