@@ -15,20 +15,20 @@ mod xml;
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Seek, Write};
+use std::io::Read;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{Stream, StreamExt, stream};
 use jiff::Timestamp;
-use raftery_etcd_file::{EtcdFile, FileError};
 
 pub use self::directory::IfAbsent;
 use self::failure::{Cause, Failure};
 pub(crate) use self::store::Entry;
-use self::store::{Abandoned, PARTS_AT_ONCE, Store, parts};
+use self::store::{Abandoned, Store};
 use crate::catalog::{Object, Owner};
 use crate::fault::Fault;
 use crate::format::{self, FORMAT, Fingerprint, Header};
@@ -256,29 +256,15 @@ impl Bucket {
         Ok(())
     }
 
-    /// Writes a snapshot as a base. Returns the stored size.
-    pub(crate) async fn put_base(
+    /// Writes a base that is compressed and encrypted. Returns the stored size. If the store keeps an earlier attempt,
+    /// that must pass `check`.
+    pub(crate) async fn put_sealed_base(
         &self,
         place: &Workplace,
         name: Name,
-        fingerprint: Fingerprint,
-        mut snapshot: File,
+        sealed: File,
+        check: impl AsyncFnOnce(Object) -> Result<()>,
     ) -> Result<u64> {
-        let keys = self.keys.clone();
-        let sealed = place.blocking(move |place| {
-            let mut sealed = BufWriter::new(place.file()?);
-            snapshot.rewind()?;
-            let written = keys
-                .seal_after(
-                    &fingerprint.to_skippable_frame(),
-                    BufReader::new(snapshot),
-                    &mut sealed,
-                )
-                .and_then(|()| sealed.flush());
-            written.with_context(|| place.cannot_write())?;
-            Ok(sealed.into_inner()?)
-        });
-        let sealed = sealed.await?;
         let total = sealed.metadata()?.len();
         let path = name.to_string();
         let report = |done| place.report("Storing the base backup", Unit::Bytes, done, total);
@@ -286,18 +272,14 @@ impl Bucket {
             return Ok(total);
         };
         drop(sealed);
-        let bytes = self.size_after(&path, &error).await?;
-        let stored = self
-            .get_base(
-                place,
-                Object {
-                    name,
-                    bytes,
-                    stored_at: name.time,
-                },
-            )
-            .await;
-        stored.with_context(|| self.cannot("replace", name, &error))?;
+        let (bytes, stored_at) = (self.size_after(&path, &error).await?, name.time);
+        let checked = check(Object {
+            name,
+            bytes,
+            stored_at,
+        })
+        .await;
+        checked.with_context(|| self.cannot("replace", name, &error))?;
         Ok(bytes)
     }
 
@@ -319,7 +301,12 @@ impl Bucket {
 
     /// Returns any object but a base, as it is stored.
     pub(crate) async fn get(&self, name: Name) -> Result<Bytes> {
-        let read = self.store.get(&name.to_string(), None).await;
+        self.get_range(name, None).await
+    }
+
+    /// A download whose connection breaks continues where it was.
+    pub(crate) async fn get_range(&self, name: Name, range: Option<Range<u64>>) -> Result<Bytes> {
+        let read = self.store.get(&name.to_string(), range).await;
         read.map_err(|error| self.cannot_read(name, &error))
     }
 
@@ -336,20 +323,8 @@ impl Bucket {
             .buffered((bytes_max / largest).clamp(1, AHEAD_OBJECTS_MAX) as usize)
     }
 
-    /// Returns an object as it is stored, in parts of this size.
-    pub(crate) fn get_parts(
-        &self,
-        Object { name, bytes, .. }: Object,
-        part_bytes: u64,
-    ) -> impl Stream<Item = Result<Bytes>> {
-        let read = move |start: u64| async move {
-            let range = start..bytes.min(start + part_bytes);
-            let part = self.store.get(&name.to_string(), Some(range)).await;
-            part.map_err(|error| self.cannot_read(name, &error))
-        };
-        stream::iter((0..bytes).step_by(part_bytes as usize))
-            .map(read)
-            .buffered(PARTS_AT_ONCE)
+    pub(crate) fn is_remote(&self) -> bool {
+        self.store.is_remote()
     }
 
     /// Returns enough of an object to tell its key.
@@ -394,39 +369,6 @@ impl Bucket {
         place.blocking(read).await
     }
 
-    /// Returns the snapshot in a base, whose checksum is right.
-    pub(crate) async fn get_base(
-        &self,
-        place: &Workplace,
-        Object { name, bytes, .. }: Object,
-    ) -> Result<EtcdFile> {
-        let (path, mut sealed) = (name.to_string(), place.file()?);
-        // Unpacked, it takes at least as much again.
-        raftery_client::ensure_room(&sealed, bytes.saturating_mul(2))
-            .with_context(|| place.cannot_write())?;
-        let parts = stream::iter(parts(bytes)).map(|range| self.store.get(&path, Some(range)));
-        let (mut parts, mut done) = (parts.buffered(PARTS_AT_ONCE), 0);
-        while let Some(part) = parts
-            .try_next()
-            .await
-            .map_err(|error| self.cannot_read(name, &error))?
-        {
-            if done == 0 {
-                self.keys.open(name, &part[..])?;
-            }
-            sealed
-                .write_all(&part)
-                .with_context(|| place.cannot_write())?;
-            done += part.len() as u64;
-            place.report("Reading the base backup", Unit::Bytes, done, bytes);
-        }
-        let keys = self.keys.clone();
-        place.wait("Checking the base backup");
-        place
-            .blocking(move |place| unpack_base(place, &keys, name, sealed))
-            .await
-    }
-
     fn cannot_read(&self, name: Name, error: &Failure) -> anyhow::Error {
         match error.cause {
             Cause::Missing => Fault::Missing(name).into(),
@@ -438,35 +380,6 @@ impl Bucket {
         let place = format!("{}/{name}", self.url.trim_end_matches('/'));
         let (place, advice) = (place.trim_end_matches('/'), self.store.advice());
         anyhow!("cannot {verb} {place}: {error}; {advice}")
-    }
-}
-
-fn unpack_base(place: &Workplace, keys: &Keys, name: Name, mut sealed: File) -> Result<EtcdFile> {
-    sealed.rewind()?;
-    let mut plain = keys.open(name, BufReader::new(sealed))?;
-    let (mut file, mut buffer) = (place.file()?, vec![0; 1 << 20]);
-    loop {
-        match plain
-            .read(&mut buffer)
-            .map_err(|error| Fault::damaged(name, error))?
-        {
-            0 => break,
-            bytes => file
-                .write_all(&buffer[..bytes])
-                .with_context(|| place.cannot_write())?,
-        }
-    }
-    let checked = EtcdFile::from_file(file, place.dir()).and_then(|file| {
-        file.verify_checksum(|_| {})?;
-        Ok((file.revision()?, file))
-    });
-    match checked {
-        Ok((revision, file)) if file.has_checksum() && name.kind == (Kind::Base { revision }) => {
-            Ok(file)
-        }
-        Ok(_) => Err(Fault::damaged(name, "its contents don't match its name").into()),
-        Err(error @ FileError::Io { .. }) => Err(error.into()),
-        Err(_) => Err(Fault::damaged(name, "it contains no whole snapshot").into()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::name::Name;
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("{name} is damaged: {cause}")]
     Damaged { name: Name, cause: String },

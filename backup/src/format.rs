@@ -1,6 +1,7 @@
 //! The contents of all objects but bases: a [`Header`], and in `changes` one [`Revision`] after the other. Each
 //! is a protobuf message that follows its length, in four bytes, big-endian.
 
+mod bitmap;
 mod continuity;
 mod fingerprint;
 mod frames;
@@ -13,6 +14,7 @@ use raftery_etcd_file::Lease;
 use raftery_proto::imports::Users;
 use raftery_proto::insight::LogPosition;
 
+pub(crate) use self::bitmap::Bitmap;
 pub(crate) use self::continuity::Continuity;
 pub(crate) use self::fingerprint::{Fingerprint, public_digest};
 pub(crate) use self::frames::{append_frame, read_frame};
@@ -20,7 +22,7 @@ pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};
 use crate::fault::Fault;
 use crate::name::{Kind, Name, stamp_of};
 
-/// Formats 2 to 4 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
+/// Formats 2 to 5 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
 pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Message)]

@@ -9,8 +9,10 @@
 //! [`name`] and `format` describe the objects. The futures of this crate stay on one thread; work that blocks
 //! gets a thread of its own.
 
+mod base;
 mod bucket;
 pub mod client;
+mod downloads;
 pub mod excerpt;
 mod fault;
 mod format;
@@ -21,6 +23,7 @@ pub mod name;
 mod replay;
 pub mod restore;
 pub mod run;
+mod survey;
 pub mod verify;
 mod workplace;
 

@@ -1,24 +1,26 @@
 //! Restores a backup into a snapshot file, or into a cluster that waits for an import.
 
-use std::io::Write;
+mod sending;
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use raftery_client::Selection;
-use raftery_etcd_file::{Contents, EtcdFile, SnapshotWriter};
-use raftery_import::{Options, Prepared};
+use raftery_proto::imports::Source;
 use raftery_proto::imports::move_state::Phase;
-use raftery_proto::imports::{Source, Users};
 use serde::Serialize;
 
+use self::sending::{Outgoing, open_empty};
 use crate::bucket::Bucket;
 use crate::catalog::{Catalog, History, Moment, Object, Preference};
 use crate::client::Session;
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
 use crate::replay::{Fetched, Written, fetch};
-use crate::workplace::{Unit, Workplace};
+use crate::workplace::Workplace;
 
 /// The quota of a Raftery counts this much for each write, besides its key and its value.
 pub(crate) const WRITE_OVERHEAD_BYTES: u64 = 64;
@@ -71,6 +73,14 @@ impl Choice {
     /// Returns true if a person has named a history, a revision or a time.
     fn is_named(self) -> bool {
         self.history.is_some() || self.moment != Moment::Latest
+    }
+
+    /// A bump ends all history, so then none is restored. It would count against the quota of an import.
+    fn prepare(self, place: &Workplace, fetched: &mut Fetched) -> Result<()> {
+        match self.keeps_revision {
+            true => fetched.keep_history(place),
+            false => fetched.drop_history(place),
+        }
     }
 }
 
@@ -135,26 +145,32 @@ pub async fn selection_into_file<W: Send + 'static>(
     );
     place.wait("Listing the backup");
     let catalog = bucket.catalog().await?;
-    let (mut fetched, mut restored) = fetch_choice(bucket, place, &catalog, choice, None).await?;
-    if selection.is_some() {
-        (fetched.selection, fetched.users, restored.users) = (selection, Users::default(), 0);
+    let raised = move |it: Restored| (!choice.keeps_revision).then_some(it.new_revision);
+    let measure = async |mut fetched: Fetched, mut restored: Restored| {
+        fetched.selection.clone_from(&selection);
         // The mark in the revision would let a cluster with a part of the data pass for the history's successor.
-        restored.new_revision += 1;
-    }
+        restored.new_revision += i64::from(selection.is_some());
+        let measure = move |place: &Workplace| {
+            fetched.base.expect_several_reads(place);
+            choice.prepare(place, &mut fetched)?;
+            let (layout, written) =
+                fetched.write(place, None, raised(restored), &mut |_| Ok(()))?;
+            Ok((fetched, layout, restored.with(written)))
+        };
+        place.blocking(measure).await
+    };
+    let (fetched, layout, restored) =
+        read_choice(bucket, place, &catalog, choice, None, measure).await?;
+    ensure!(
+        restored.keys > 0 || selection.is_none(),
+        "none of the selected keys exists at revision {}; check the prefix, or choose an earlier --time or --revision",
+        restored.revision
+    );
     let write = move |place: &Workplace| {
-        let raised = (!choice.keeps_revision).then_some(restored.new_revision);
-        let written = fetched.write(
-            place,
-            compact_revision(&fetched, choice),
-            raised,
-            &mut |bytes| append(&mut out, bytes),
-        )?;
-        ensure!(
-            written.keys > 0 || fetched.selection.is_none(),
-            "none of the selected keys exists at revision {}; check the prefix, or choose an earlier --time or --revision",
-            restored.revision
-        );
-        Ok((restored.with(written), out))
+        fetched.write(place, Some(layout), raised(restored), &mut |it| {
+            append(&mut out, it)
+        })?;
+        Ok((restored, out))
     };
     place.blocking(write).await
 }
@@ -187,49 +203,64 @@ pub async fn into_cluster(
                 bucket.url()
             );
         }
-        import(place, cluster, empty_file(place)?, 0).await?;
+        open_empty(cluster).await?;
         return Ok(Outcome::StartedEmpty);
     }
-    let (fetched, restored) = fetch_choice(bucket, place, &catalog, choice, begun).await?;
-    let compact = compact_revision(&fetched, choice);
-    let (file, written) = place
-        .blocking(move |place| fetched.into_file(place, compact))
-        .await?;
-    import(place, cluster, file, restored.bump()).await?;
-    Ok(Outcome::Restored(restored.with(written)))
+    let send = async |fetched, restored: Restored| {
+        let data = outgoing(place, choice, fetched, restored).await?;
+        if begun.is_some() {
+            // The members may have all records already. Other data must not replace them.
+            data.check().await?;
+        }
+        Ok(data.send(cluster).await?.map(|it| restored.with(it)))
+    };
+    let sent = read_choice(bucket, place, &catalog, choice, begun, send).await?;
+    sent.map(Outcome::Restored)
+        .context("cannot import the backup")
 }
 
-/// Does all that [`into_cluster`] does before it sends. Also returns the size of the data, as a quota counts it.
+/// Does all that [`into_cluster`] does, except for sending. Also returns the size of the data, as a quota counts it.
 pub(crate) async fn on_trial(
     bucket: &Bucket,
     place: &Workplace,
     choice: Choice,
 ) -> Result<(Restored, u64)> {
     let catalog = bucket.catalog().await?;
-    let (fetched, restored) = fetch_choice(bucket, place, &catalog, choice, None).await?;
-    let prepare = move |place: &Workplace| {
-        let (file, written) = fetched.into_file(place, restored.revision)?;
-        let options = Options {
-            bump_revision: restored.bump(),
-            ..Options::default()
-        };
-        let source = Prepared::from_file(file, options, |_, _| {})?.source;
-        Ok((
-            restored.with(written),
-            source.bytes + source.records * WRITE_OVERHEAD_BYTES,
-        ))
+    let check = async |fetched, restored: Restored| {
+        let (source, written) = outgoing(place, choice, fetched, restored)
+            .await?
+            .check()
+            .await?;
+        let bytes = source.bytes + source.records * WRITE_OVERHEAD_BYTES;
+        Ok((restored.with(written), bytes))
     };
-    place.blocking(prepare).await
+    read_choice(bucket, place, &catalog, choice, None, check).await
 }
 
-/// An import that has `begun` keeps its revision and its bump, even if the backup has grown since.
-async fn fetch_choice(
+async fn outgoing(
+    place: &Workplace,
+    choice: Choice,
+    mut fetched: Fetched,
+    restored: Restored,
+) -> Result<Arc<Outgoing>> {
+    let prepare = move |place: &Workplace| choice.prepare(place, &mut fetched).map(|()| fetched);
+    Ok(Outgoing::new(
+        place,
+        place.blocking(prepare).await?,
+        restored.bump(),
+    ))
+}
+
+/// Passes the chosen chain to `read`, and another one if `read` finds damage. An import that has `begun` keeps its
+/// revision and its bump, even if the backup has grown since.
+async fn read_choice<T>(
     bucket: &Bucket,
     place: &Workplace,
     catalog: &Catalog,
     choice: Choice,
     begun: Option<Source>,
-) -> Result<(Fetched, Restored)> {
+    read: impl AsyncFn(Fetched, Restored) -> Result<T>,
+) -> Result<T> {
     let failed = || format!("cannot restore from {}", bucket.url());
     let mut usable = catalog.clone();
     for history in usable
@@ -250,12 +281,49 @@ async fn fetch_choice(
         }
         Moment::Revision(_) | Moment::Time(_) => choice.moment,
     };
-    let read = async |history: &History, base| fetch(bucket, place, history, base, moment).await;
-    let fetched = around_faults(place, catalog, history.clone(), moment, read)
+    let noted = RefCell::new(BTreeSet::new());
+    let attempt = async |intact: &History, base| {
+        let fetched = fetch(bucket, place, intact, base, moment).await?;
+        for text in notes(bucket, catalog, history, choice, &fetched) {
+            if noted.borrow_mut().insert(text.clone()) {
+                place.note(&text);
+            }
+        }
+        let new_revision = match begun {
+            Some(source) => source
+                .revision
+                .saturating_add_unsigned(source.bump)
+                .max(fetched.revision),
+            None if choice.keeps_revision => fetched.revision,
+            None => catalog.marked_revision(history.id, fetched.revision, choice.is_named()),
+        };
+        let restored = Restored {
+            history: history.id,
+            revision: fetched.revision,
+            time: fetched.time,
+            new_revision,
+            keys: 0,
+            leases: 0,
+            users: 0,
+        };
+        read(fetched, restored).await
+    };
+    around_faults(place, catalog, history.clone(), moment, attempt)
         .await
-        .with_context(failed)?;
+        .with_context(failed)
+}
+
+/// Says how the restored data may differ from what a person expects.
+fn notes(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    history: &History,
+    choice: Choice,
+    fetched: &Fetched,
+) -> Vec<String> {
+    let (moment, mut notes) = (choice.moment, Vec::new());
     if let Some((ours, theirs)) = bucket.owner().zip(history.owner()).filter(|(a, b)| a != b) {
-        place.note(&format!("Restoring the data of {theirs} for {ours}"));
+        notes.push(format!("Restoring the data of {theirs} for {ours}"));
     }
     let is_unreachable =
         |it: &&History| it.id > history.id && it.owner() == history.owner() && !it.has_begun();
@@ -265,36 +333,18 @@ async fn fetch_choice(
         .rfind(is_unreachable)
         .filter(|_| !choice.is_named())
     {
-        place.note(&format!("Warning: the cluster went on to revision {}, but the history {} has no base backup. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
+        notes.push(format!("Warning: the cluster went on to revision {}, but the history {} has no base backup. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
     }
     if matches!(moment, Moment::Time(time) if history.revision_by(time) > fetched.revision) {
-        place.note(&format!("Warning: the backup's times around {moment} are out of order. Writes after revision {} may be missing; --revision can reach them", fetched.revision));
+        notes.push(format!("Warning: the backup's times around {moment} are out of order. Writes after revision {} may be missing; --revision can reach them", fetched.revision));
     }
     if fetched.is_next_late {
-        place.note(&format!(
+        notes.push(format!(
             "Warning: the backup wasn't following the cluster at {moment}. Writes after {} may be missing; --revision can reach them",
             fetched.time
         ));
     }
-    let new_revision = match begun {
-        Some(source) => source
-            .revision
-            .saturating_add_unsigned(source.bump)
-            .max(fetched.revision),
-        None if choice.keeps_revision => fetched.revision,
-        None => catalog.marked_revision(history.id, fetched.revision, choice.is_named()),
-    };
-    let users = fetched.users.users.len() as u64;
-    let restored = Restored {
-        history: history.id,
-        revision: fetched.revision,
-        time: fetched.time,
-        new_revision,
-        keys: 0,
-        leases: 0,
-        users,
-    };
-    Ok((fetched, restored))
+    notes
 }
 
 /// Tries other objects in place of those that are damaged, or need a key that is gone.
@@ -342,69 +392,23 @@ pub(crate) async fn around_faults<T>(
     )
 }
 
-/// A bump ends all history, so then none is written. It would count against the quota of an import.
-fn compact_revision(fetched: &Fetched, choice: Choice) -> i64 {
-    if choice.keeps_revision {
-        fetched.compact_revision
-    } else {
-        fetched.revision
-    }
-}
-
-fn empty_file(place: &Workplace) -> Result<EtcdFile> {
-    let contents = Contents {
-        compact_revision: -1,
-        index: 1,
-        term: 1,
-        leases: Vec::new(),
-        users: Users::default(),
-    };
-    let (layout, ..) = SnapshotWriter::measuring().finish(&contents);
-    let (_, bytes, _) = SnapshotWriter::new(layout).finish(&contents);
-    let mut file = place.file()?;
-    file.write_all(&bytes)
-        .with_context(|| place.cannot_write())?;
-    Ok(EtcdFile::from_file(file, place.dir())?)
-}
-
-async fn import(
-    place: &Workplace,
-    cluster: &Session,
-    file: EtcdFile,
-    bump_revision: u64,
-) -> Result<()> {
-    let prepare = move |place: &Workplace| {
-        let report = |done, total| place.report("Checking the snapshot", Unit::Steps, done, total);
-        Ok(Prepared::from_file(
-            file,
-            Options {
-                bump_revision,
-                ..Options::default()
-            },
-            report,
-        )?)
-    };
-    let prepared = Arc::new(place.blocking(prepare).await?);
-    let sent = raftery_import::send(
-        &prepared,
-        |step| cluster.import_step(step),
-        |at| match at.done_bytes < at.total_bytes {
-            true => place.report("Sending", Unit::Bytes, at.done_bytes, at.total_bytes),
-            false => place.wait("Waiting for the cluster to verify the data"),
-        },
-    );
-    sent.await.map(drop).context("cannot import the backup")
-}
-
 impl Restored {
     fn bump(self) -> u64 {
         (self.new_revision - self.revision).unsigned_abs()
     }
 
-    fn with(self, Written { keys, leases }: Written) -> Self {
+    fn with(
+        self,
+        Written {
+            keys,
+            leases,
+            users,
+        }: Written,
+    ) -> Self {
         Self {
             keys,
             leases,
+            users,
             ..self
         }
     }

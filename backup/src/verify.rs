@@ -12,7 +12,7 @@ use crate::catalog::{History, Moment, Object};
 use crate::client::Hash;
 use crate::fault::Fault;
 use crate::format::{Continuity, Fingerprint};
-use crate::name::{AuthStamp, HistoryId, Kind, Name};
+use crate::name::{AuthStamp, HistoryId, Kind, Name, stamp_of};
 use crate::replay::fetch;
 use crate::workplace::{Unit, Workplace};
 
@@ -150,6 +150,11 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         .problems
         .extend(sequence.fault.as_ref().map(describe));
     let (chains, mut oldest_users) = (history.chains(), None);
+    // Without the notes of earlier verifications, each SHA-256 is compared again.
+    let history = &mut history.clone();
+    history
+        .objects
+        .retain(|it| !matches!(it.name.kind, Kind::Verified { .. }));
     for (at, &(base, chain)) in chains.iter().enumerate() {
         let fits = |(of, hash): &&(i64, Hash)| {
             *of == chain.first_revision && hash.revision <= chain.last_revision
@@ -202,11 +207,7 @@ pub(crate) async fn compare(
         Moment::Revision(hash.revision),
     )
     .await?;
-    let compare = move |place: &Workplace| {
-        let obstacles = fetched.obstacles()?;
-        fetched.compare(place, hash).map(|()| obstacles)
-    };
-    place.blocking(compare).await
+    place.blocking(move |it| fetched.compare(it, hash)).await
 }
 
 pub(crate) fn warning_of(obstacle: &Obstacle) -> String {
@@ -221,10 +222,10 @@ async fn restore(
     base: Object,
     revision: i64,
 ) -> Result<(AuthStamp, Vec<Obstacle>)> {
-    let fetched = fetch(bucket, place, history, base, Moment::Revision(revision)).await?;
+    let mut fetched = fetch(bucket, place, history, base, Moment::Revision(revision)).await?;
     let discard = move |place: &Workplace| {
-        fetched.write(place, revision, None, &mut |_| Ok(()))?;
-        Ok((fetched.base_stamp, fetched.obstacles()?))
+        let obstacles = fetched.verify(place)?;
+        Ok((stamp_of(&fetched.base.users()?), obstacles))
     };
     place.blocking(discard).await
 }

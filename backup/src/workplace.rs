@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use anyhow::{Context, Result, ensure};
 use tokio::sync::oneshot;
@@ -31,6 +31,8 @@ pub struct Workplace {
     reporter: Arc<dyn Reporter>,
     has_low_priority: bool,
     has_files: bool,
+    /// In [`Workplace::blocking`], this lives while the caller waits.
+    caller: Option<Weak<()>>,
 }
 
 impl Workplace {
@@ -41,6 +43,7 @@ impl Workplace {
             reporter,
             has_low_priority: false,
             has_files: true,
+            caller: None,
         };
         place.file()?;
         Ok(place)
@@ -53,11 +56,16 @@ impl Workplace {
             reporter,
             has_low_priority: true,
             has_files: false,
+            caller: None,
         }
     }
 
     pub(crate) fn has_files(&self) -> bool {
         self.has_files
+    }
+
+    pub(crate) fn has_low_priority(&self) -> bool {
+        self.has_low_priority
     }
 
     /// Returns a workplace whose threads yield to other work.
@@ -90,7 +98,9 @@ impl Workplace {
         &self,
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (place, (result, ended)) = (self.clone(), oneshot::channel());
+        let (mut place, (result, ended)) = (self.clone(), oneshot::channel());
+        let caller = Arc::new(());
+        place.caller = Some(Arc::downgrade(&caller));
         let thread = std::thread::Builder::new().spawn(move || {
             // Other systems would lower the priority of the whole process.
             if place.has_low_priority && cfg!(target_os = "linux") {
@@ -102,6 +112,13 @@ impl Workplace {
         });
         thread.context("cannot start a thread")?;
         ended.await.context("a thread has panicked")?
+    }
+
+    /// Fails if nobody waits for this thread's result any more.
+    pub(crate) fn ensure_wanted(&self) -> Result<()> {
+        let is_wanted = self.caller.as_ref().is_none_or(|it| it.strong_count() > 0);
+        ensure!(is_wanted, "the work was cancelled");
+        Ok(())
     }
 
     pub(crate) fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64) {

@@ -281,6 +281,10 @@ impl Store for Directory {
         Ok(false)
     }
 
+    fn is_remote(&self) -> bool {
+        false
+    }
+
     fn advice(&self) -> &'static str {
         "check the directory's permissions and its free space"
     }

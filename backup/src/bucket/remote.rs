@@ -261,6 +261,10 @@ impl Store for Remote {
         self.leftovers().await?.has_hidden_versions().await
     }
 
+    fn is_remote(&self) -> bool {
+        true
+    }
+
     fn advice(&self) -> &'static str {
         self.cloud.advice()
     }

@@ -52,6 +52,8 @@ pub(super) trait Store: Send + Sync {
     fn delete(&self, paths: &[String]) -> BoxStream<'static, Result<()>>;
     async fn remove_unfinished(&self, which: Abandoned) -> Result<u64>;
     async fn has_hidden_versions(&self) -> Result<bool>;
+    /// Returns true if a read costs more than that of a temporary file.
+    fn is_remote(&self) -> bool;
     /// Says what to check after a failure.
     fn advice(&self) -> &'static str;
 }

@@ -11,7 +11,7 @@ use raftery_proto::mvccpb::KeyValue;
 
 use super::items::{Conclusion, Item};
 use crate::format::read_frame;
-use crate::replay::Survey;
+use crate::survey::Survey;
 use crate::workplace::Workplace;
 
 const INCOMPLETE: &str = "the data from the backup is incomplete; run the command again";

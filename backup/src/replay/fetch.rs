@@ -1,42 +1,62 @@
-//! Reads the objects that lead from a base to a moment into temporary files.
+//! Opens a base, and checks the changes that lead from it to a moment.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::File;
-use std::io::{BufWriter, Write};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use bytes::Bytes;
 use futures::TryStreamExt;
 use jiff::Timestamp;
 use raftery_client::Selection;
-use raftery_etcd_file::EtcdFile;
 use raftery_proto::imports::Users;
 
+use super::changed::ChangedKeys;
+use crate::base::Base;
 use crate::bucket::Bucket;
 use crate::catalog::{History, Moment, Object};
+use crate::downloads::{Downloads, Part};
 use crate::fault::Fault;
 use crate::format::{self, Continuity, Fingerprint, Header, Piece};
-use crate::name::{AuthStamp, Kind, Name, stamp_of, time_of};
+use crate::name::{Kind, Name, stamp_of, time_of};
+use crate::survey::Survey;
 use crate::workplace::{Unit, Workplace};
 
-/// All that a restore needs.
+/// Downloads stay in memory up to this size, so a small backup is downloaded only once.
+const CACHE_BYTES: u64 = 16 << 20;
+/// So many changed keys fill a table of 50 MiB. Work in the background gets a quarter of it.
+const CHANGED_KEYS_MAX: usize = 7 << 18;
+pub(super) const CHANGES_AHEAD_BYTES: u64 = 32 << 20;
+
+/// A chain whose writes can be read several times. Damage in the base shows only then.
 pub(crate) struct Fetched {
-    pub(super) base: EtcdFile,
-    pub(super) base_revision: i64,
-    /// The pieces of the revisions after the base.
-    pub(super) changes: File,
-    /// The leases that these revisions name. 0 is unknown.
+    pub(crate) base: Base,
+    pub(super) changes: Changes,
+    /// Says which writes count, in place of the base's bitmap and the changed keys. It has its compact revision.
+    pub(super) survey: Option<(Survey, i64)>,
+    /// The leases that the changes name. 0 is unknown.
     pub(super) lease_ttls: HashMap<i64, i64>,
-    pub(crate) base_stamp: AuthStamp,
-    pub(crate) users: Users,
-    /// If it is set, all other keys are left out.
+    /// The last users that were stored before the moment. Their fault matters only if the base has older ones.
+    stored_users: Option<(Kind, Result<Users, Fault>)>,
+    /// If it is set, all other keys are left out, and so are the users.
     pub(crate) selection: Option<Selection>,
     pub(crate) revision: i64,
     /// When that revision arrived, or the base began to.
     pub(crate) time: Timestamp,
-    /// The cluster's compact revision at the moment, as far as it is known.
-    pub(crate) compact_revision: i64,
+    /// The cluster's compact revision at the moment, as far as the changes show it.
+    pub(super) compact_revision: i64,
     /// The next revision arrived after the moment, but may have been written before it.
     pub(crate) is_next_late: bool,
+}
+
+/// A summary of the revisions after a base.
+pub(super) struct Changes {
+    pub(super) downloads: Downloads,
+    pub(super) objects: Vec<Object>,
+    /// `None` if the chain needs a survey.
+    pub(super) keys: Option<ChangedKeys>,
+    pub(super) puts: u64,
+    pub(super) put_bytes: u64,
+    /// Created keys minus deleted ones.
+    pub(super) added_keys: i64,
 }
 
 /// Takes the revisions after a base, oldest first.
@@ -45,6 +65,9 @@ pub(crate) trait Pieces: Send + 'static {
     const AHEAD_BYTES_MAX: u64;
 
     fn push(&mut self, place: &Workplace, piece: &Piece) -> Result<()>;
+
+    /// Follows the pieces of each object that had any.
+    fn end_object(&mut self, _object: Object, _sealed: &Bytes) {}
 }
 
 /// Collects the revisions up to a moment.
@@ -77,22 +100,18 @@ pub(crate) async fn fetch(
     base: Object,
     moment: Moment,
 ) -> Result<Fetched> {
-    let file = bucket.get_base(place, base).await?;
-    let mut collector = collect(
-        bucket,
-        place,
-        history,
-        base,
-        moment,
-        BufWriter::new(place.file()?),
-    )
-    .await?;
-    let (base_revision, revision, is_next_late) = (
-        collector.base_revision,
-        collector.revision,
-        collector.is_next_late(),
-    );
-    collector.compact_revision = collector.compact_revision.max(file.compact_revision()?);
+    let downloads = Downloads::new(bucket, CACHE_BYTES);
+    let base = Base::open(downloads.clone(), place, base, Some(history)).await?;
+    let changes = Changes {
+        downloads,
+        objects: Vec::new(),
+        keys: base.surviving.is_some().then(ChangedKeys::default),
+        puts: 0,
+        put_bytes: 0,
+        added_keys: 0,
+    };
+    let mut collector = collect(bucket, place, history, base.object, moment, changes).await?;
+    let (revision, is_next_late) = (collector.revision, collector.is_next_late());
     if let Some((_, point)) = history
         .points()
         .filter(|(at, _)| *at == revision && collector.next.is_none())
@@ -110,20 +129,16 @@ pub(crate) async fn fetch(
         .users_names
         .iter()
         .rfind(|name| name.time <= users_time);
-    let of_base = file.users()?;
-    let base_stamp = stamp_of(&of_base);
-    let users = users(bucket, place, history, of_base, newest.copied()).await?;
-    collector
-        .pieces
-        .flush()
-        .with_context(|| place.cannot_write())?;
+    let stored_users = match newest {
+        Some(&name) => Some((name.kind, users(bucket, place, history, name).await?)),
+        None => None,
+    };
     Ok(Fetched {
-        base: file,
-        base_revision,
-        changes: collector.pieces.into_inner()?,
+        base,
+        changes: collector.pieces,
+        survey: None,
         lease_ttls: collector.lease_ttls,
-        base_stamp,
-        users,
+        stored_users,
         revision,
         time: collector.time,
         compact_revision: collector.compact_revision.min(revision),
@@ -161,7 +176,7 @@ pub(crate) async fn collect<P: Pieces>(
     let changes = history.changes_after(base_revision, moment);
     let mut objects = std::pin::pin!(bucket.get_each(&changes, P::AHEAD_BYTES_MAX));
     let (mut done, total) = (0, changes.iter().map(|object| object.bytes).sum());
-    while let Some((Object { name, bytes, .. }, sealed)) = objects.try_next().await? {
+    while let Some((object @ Object { name, bytes, .. }, sealed)) = objects.try_next().await? {
         let keys = bucket.keys.clone();
         let add = move |place: &Workplace| {
             let (before, plain) = (collector.revision, keys.open(name, &sealed[..])?);
@@ -169,6 +184,7 @@ pub(crate) async fn collect<P: Pieces>(
                 format::read_with_digests(name, plain, |it| collector.add(place, it))?;
             if collector.revision > before {
                 collector.check(name, &header, &digests)?;
+                collector.pieces.end_object(object, &sealed);
             }
             collector.add_header(&header, collector.revision > before);
             Ok(collector)
@@ -223,31 +239,63 @@ async fn compare_unused(
     Ok(())
 }
 
-/// Returns the users of `newest`, unless those of the base are as new.
+/// Reads any object with the users of this name.
 async fn users(
     bucket: &Bucket,
     place: &Workplace,
     history: &History,
-    of_base: Users,
-    newest: Option<Name>,
-) -> Result<Users> {
-    let Some(name) = newest.filter(|name| name.kind > Kind::Users(stamp_of(&of_base))) else {
-        return Ok(of_base);
+    name: Name,
+) -> Result<Result<Users, Fault>> {
+    let Some(copy) = history.users().find(|other| other.kind == name.kind) else {
+        return Ok(Err(Fault::Missing(name)));
     };
-    let copy = history.users().find(|other| other.kind == name.kind);
-    let header = bucket
-        .header(place, copy.ok_or(Fault::Missing(name))?)
-        .await?;
-    Ok(header.users.unwrap_or_default())
+    match bucket.header(place, copy).await {
+        Ok(header) => Ok(Ok(header.users.unwrap_or_default())),
+        Err(error) => error.downcast().map(Err),
+    }
 }
 
-impl Pieces for BufWriter<File> {
-    const AHEAD_BYTES_MAX: u64 = 32 << 20;
+impl Fetched {
+    /// Reads the base, which `fetch` has only opened, and returns the users. This blocks.
+    pub(crate) fn check_base(&self, place: &Workplace) -> Result<Users> {
+        self.base.read(place, &mut |_| Ok(()))?;
+        self.users()
+    }
+
+    /// The users are known once the base has been read.
+    pub(crate) fn users(&self) -> Result<Users> {
+        let of_base = self.base.users()?;
+        match &self.stored_users {
+            _ if self.selection.is_some() => Ok(Users::default()),
+            Some((kind, users)) if *kind > Kind::Users(stamp_of(&of_base)) => Ok(users.clone()?),
+            Some(_) | None => Ok(of_base),
+        }
+    }
+}
+
+impl Pieces for Changes {
+    const AHEAD_BYTES_MAX: u64 = CHANGES_AHEAD_BYTES;
 
     fn push(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {
-        let mut frame = Vec::new();
-        format::append_frame(piece, &mut frame);
-        self.write_all(&frame).with_context(|| place.cannot_write())
+        let keys_max = CHANGED_KEYS_MAX / if place.has_low_priority() { 4 } else { 1 };
+        for record in piece.clone().into_records() {
+            self.keys
+                .take_if(|keys| keys.add(&record, keys_max).is_none());
+            self.added_keys += record
+                .put
+                .as_ref()
+                .map_or(-1, |it| (it.version == 1).into());
+            if record.put.is_some() {
+                self.puts += 1;
+                self.put_bytes += record.bytes() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_object(&mut self, object: Object, sealed: &Bytes) {
+        self.objects.push(object);
+        self.downloads.keep(Part::whole(object), sealed);
     }
 }
 

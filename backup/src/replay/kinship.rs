@@ -7,18 +7,20 @@ use anyhow::Result;
 use raftery_etcd_file::{EtcdFile, Record};
 
 use super::fetch::Fetched;
-use super::survey::Survey;
 use crate::catalog::Kinship;
+use crate::survey::Survey;
 use crate::workplace::Workplace;
 
 /// So many keys that have changed since are checked for their creation and version.
 const CHANGED_KEYS_MAX: usize = 100_000;
+const COMPARING: &str = "Comparing the cluster with the backup";
 
 impl Fetched {
     /// Each key that the cluster had at this revision, as far as it still shows them, must be ours. A compaction
     /// hides the keys that were deleted since, so at least one must be left as proof.
-    pub(crate) fn kinship(&self, place: &Workplace, snapshot: &EtcdFile) -> Result<Kinship> {
-        place.wait("Comparing the cluster with the backup");
+    pub(crate) fn kinship(mut self, place: &Workplace, snapshot: &EtcdFile) -> Result<Kinship> {
+        self.drop_history(place)?;
+        place.wait(COMPARING);
         let is_whole = snapshot.compact_revision()? <= self.revision;
         let hasher = RandomState::new();
         let creation = |it: &Record| {
@@ -54,20 +56,24 @@ impl Fetched {
         let (mut next, mut lacks_any) = (theirs.next().transpose()?, false);
         // The newest revision that the cluster provably had, and the newest one whose key is gone.
         let (mut proven, mut vanished) = (0, 0);
-        for ours in visible(place, || self.records())? {
-            let ours = ours?;
+        let mut went_back = false;
+        self.restore(place, COMPARING, &mut |ours| {
+            if ours.put.is_none() || ours.key.is_empty() {
+                return Ok(());
+            }
             let (key, created, version) = creation(&ours).unwrap_or_default();
             let is_same = next.as_ref() == Some(&ours);
             match changed.remove(&key) {
-                Some(later) if later <= version => return Ok(Kinship::Differs),
+                Some(later) if later <= version => went_back = true,
                 _ if is_same => (proven, next) = (ours.revision, theirs.next().transpose()?),
                 Some(_) => proven = proven.max(created),
                 None => vanished = ours.revision,
             }
             lacks_any |= !is_same;
-        }
+            Ok(())
+        })?;
         Ok(
-            if next.is_some() || !changed.is_empty() || (is_whole && lacks_any) {
+            if went_back || next.is_some() || !changed.is_empty() || (is_whole && lacks_any) {
                 Kinship::Differs
             } else if is_whole {
                 Kinship::Continues

@@ -141,7 +141,10 @@ impl<'a> Keeper<'a> {
             Moment::Revision(recording.stored().revision),
         );
         let read = async {
-            fetch(job.bucket, &self.place, &history, base, moment).await?;
+            let fetched = fetch(job.bucket, &self.place, &history, base, moment).await?;
+            self.place
+                .blocking(move |it| fetched.check_base(it))
+                .await?;
             anyhow::Ok(
                 job.bucket
                     .keys

@@ -16,6 +16,7 @@ use crate::fault::Fault;
 use crate::format::Fingerprint;
 use crate::name::{HistoryId, Kind, Name, stamp_of};
 use crate::replay::fetch;
+use crate::workplace::Workplace;
 
 /// One damaged object may look like one with another key.
 const OBJECTS_TRIED: usize = 3;
@@ -245,6 +246,11 @@ async fn compare_data(
         return Ok(Kinship::Unknown);
     };
     let fetched = fetch(job.bucket, &place, &history.without_points(), base, moment).await?;
+    let check = move |place: &Workplace| {
+        fetched.base.expect_several_reads(place);
+        Ok((fetched.check_base(place)?, fetched))
+    };
+    let (stored, fetched) = place.blocking(check).await?;
     let snapshot = job.cluster.separate().snapshot(&place, true).await?;
     ensure!(
         snapshot.cluster_id == history.id.cluster_id,
@@ -252,8 +258,8 @@ async fn compare_data(
     );
     let users = snapshot.file.users()?;
     if history.newest_stamp() == Some(stamp_of(&users))
-        && stamp_of(&fetched.users) == stamp_of(&users)
-        && users_digest(&fetched.users, cluster) != users_digest(&users, cluster)
+        && stamp_of(&stored) == stamp_of(&users)
+        && users_digest(&stored, cluster) != users_digest(&users, cluster)
     {
         return Ok(Kinship::Differs);
     }

@@ -16,7 +16,7 @@ mod scan;
 mod write;
 
 pub(crate) use self::read::{Bucket, Cursor, Database};
-pub(crate) use self::scan::Scan;
+pub(crate) use self::scan::{Leaves, Scan};
 pub(crate) use self::write::{PageWriter, TreeWriter, meta_pages};
 
 const MAGIC: u32 = 0xED0C_DAED;

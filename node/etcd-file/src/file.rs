@@ -5,12 +5,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
-use prost::Message;
 use ring::digest::{Context, SHA256};
 
 use crate::bolt::{Bucket, Cursor, Database};
+use crate::buckets::Buckets;
 use crate::error::FileError;
-use crate::record::{Lease, Record, decode_revision};
+use crate::record::{Lease, Record};
 
 const CHECKSUM_BYTES: u64 = 32;
 /// A file has a checksum if its size exceeds a multiple of this by the checksum's size.
@@ -127,12 +127,7 @@ impl EtcdFile {
 
     /// Returns all leases.
     pub fn leases(&self) -> impl Iterator<Item = Result<Lease, FileError>> {
-        self.pairs("lease").map(|pair| {
-            let (id, value) = pair?;
-            let lease = Lease::decode(value).ok();
-            let lease = lease.filter(|lease| lease.id != 0 && id[..] == lease.id.to_be_bytes());
-            lease.ok_or_else(|| FileError::damaged("a lease is malformed"))
-        })
+        Buckets::leases(self)
     }
 
     /// Returns the compact revision, even if etcd hasn't finished that compaction; −1 if there is none.
@@ -140,14 +135,7 @@ impl EtcdFile {
     /// # Errors
     /// If the file is unreadable or damaged.
     pub fn compact_revision(&self) -> Result<i64, FileError> {
-        let mut newest = -1;
-        for name in ["scheduledCompactRev", "finishedCompactRev"] {
-            if let Some(value) = self.get("meta", name)? {
-                let malformed = || FileError::damaged("the compact revision is malformed");
-                newest = newest.max(decode_revision(&value).ok_or_else(malformed)?.0);
-            }
-        }
-        Ok(newest)
+        Buckets::compact_revision(self)
     }
 
     /// Returns the hash that `etcdutl snapshot status` prints: a CRC-32C of all buckets.
@@ -181,19 +169,15 @@ impl EtcdFile {
         self.database.pairs(self.bucket(bucket))
     }
 
-    pub(crate) fn get(&self, bucket: &str, key: &str) -> Result<Option<Bytes>, FileError> {
-        for pair in self.pairs(bucket) {
-            let (found, value) = pair?;
-            if found == key {
-                return Ok(Some(value));
-            }
-        }
-        Ok(None)
-    }
-
     fn bucket(&self, name: &str) -> Option<&Bucket> {
         let found = self.buckets.iter().find(|(found, _)| found == name);
         found.map(|(_, bucket)| bucket)
+    }
+}
+
+impl Buckets for EtcdFile {
+    fn pairs(&self, bucket: &str) -> impl Iterator<Item = Result<(Bytes, Bytes), FileError>> {
+        Self::pairs(self, bucket)
     }
 }
 

@@ -18,6 +18,7 @@
 //! this crate blocks.
 
 mod bolt;
+mod buckets;
 mod data_dir;
 mod error;
 mod file;
@@ -34,5 +35,5 @@ pub use self::data_dir::{DataDir, EtcdMember, EtcdMembers};
 pub use self::error::FileError;
 pub use self::file::{EtcdFile, Records};
 pub use self::record::{Lease, Put, Record};
-pub use self::stream::RecordStream;
+pub use self::stream::{RecordStream, Trailer};
 pub use self::writer::{Contents, Layout, SnapshotWriter};

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use raftery_etcd_file::Record;
 
 use crate::fault::Fault;
+use crate::format::Bitmap;
 use crate::workplace::Workplace;
 
 /// The keys are spread over so many files. Only those of one file are in memory at a time.
@@ -21,10 +22,9 @@ type Entry = [i64; 5];
 /// Two bits for each write, by its position among all writes.
 #[derive(Default)]
 pub(crate) struct Survey {
-    pub(super) count: usize,
-    pub(super) has_visible_key: bool,
-    visible: Vec<u64>,
-    surviving: Vec<u64>,
+    visible: Bitmap,
+    /// The writes up to the compact revision that etcd keeps.
+    pub(crate) surviving: Bitmap,
 }
 
 /// The writes of one key that matter so far.
@@ -43,6 +43,16 @@ impl Survey {
         compact: i64,
         checked_after: i64,
     ) -> Result<Self> {
+        Self::until_compaction(place, records, || Ok(compact), checked_after)
+    }
+
+    /// Like [`Survey::of`], for a compact revision that is known only after the last record.
+    pub(crate) fn until_compaction(
+        place: &Workplace,
+        records: impl Iterator<Item = Result<Record>>,
+        compact: impl FnOnce() -> Result<i64>,
+        checked_after: i64,
+    ) -> Result<Self> {
         let files = (0..PARTITIONS).map(|_| Ok((BufWriter::new(place.file()?), 0_u64)));
         let mut files = files.collect::<Result<Vec<_>>>()?;
         let (hashers, mut survey) = ([RandomState::new(), RandomState::new()], Self::default());
@@ -52,14 +62,14 @@ impl Survey {
                 .each_ref()
                 .map(|it| it.hash_one(&record.key).cast_signed());
             let version = record.put.map_or(DELETED, |put| put.version);
-            let entry: Entry = [a, b, survey.count as i64, record.revision, version];
+            let entry: Entry = [a, b, survey.visible.len() as i64, record.revision, version];
             let (file, entries) = &mut files[a as usize % PARTITIONS];
             file.write_all(entry.map(i64::to_le_bytes).as_flattened())
                 .with_context(|| place.cannot_write())?;
             *entries += 1;
-            survey.count += 1;
+            survey.visible.push(false);
         }
-        survey.visible = vec![0; survey.count.div_ceil(64)];
+        let compact = compact()?;
         survey.surviving = survey.visible.clone();
         for (mut file, entries) in files {
             file.rewind().with_context(|| place.cannot_write())?;
@@ -74,12 +84,7 @@ impl Survey {
     }
 
     pub(crate) fn is_visible_at_end(&self, at: usize) -> bool {
-        self.visible[at / 64] >> (at % 64) & 1 == 1
-    }
-
-    /// Returns true for the writes up to the compact revision that etcd keeps.
-    pub(super) fn survives_compaction(&self, at: usize) -> bool {
-        self.surviving[at / 64] >> (at % 64) & 1 == 1
+        self.visible.get(at)
     }
 
     fn add_partition(
@@ -112,11 +117,10 @@ impl Survey {
         }
         for Newest { put, survivor } in keys.into_values() {
             if let Some((at, _)) = put {
-                self.visible[at / 64] |= 1 << (at % 64);
-                self.has_visible_key = true;
+                self.visible.set(at, true);
             }
             if let Some(at) = survivor {
-                self.surviving[at / 64] |= 1 << (at % 64);
+                self.surviving.set(at, true);
             }
         }
         Ok(())
