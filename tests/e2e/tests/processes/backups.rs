@@ -10,6 +10,7 @@ mod etcd;
 mod following;
 mod forks;
 mod histories;
+mod interruptions;
 mod kills;
 mod listings;
 mod model;
@@ -27,10 +28,13 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::ports::free_port;
 use raftery_e2e::s3::S3Server;
+use raftery_proto::imports::MoveRequest;
+use raftery_proto::imports::import_client::ImportClient;
+use raftery_proto::imports::move_state::Phase;
 use tempfile::TempDir;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -84,6 +88,18 @@ async fn back_up(backup: &program::Backup, cluster: &Cluster, keys: Range<u32>) 
     let revision = put(cluster, keys).await?;
     runner.stop().await?;
     Ok(revision)
+}
+
+/// Fails if a member serves clients, or if its cluster would refuse another source.
+async fn check_unbound(cluster: &Cluster) -> Result<()> {
+    let mut client = ImportClient::connect(cluster.nodes[0].client_url()).await?;
+    let state = client.r#move(MoveRequest::default()).await?.into_inner();
+    ensure!(
+        state.phase() == Phase::Waiting && state.import.is_none(),
+        "{state:?}"
+    );
+    ensure!(state::State::of_cluster(cluster).await.is_err());
+    Ok(())
 }
 
 /// Fails unless a command has failed with all these texts in its message.

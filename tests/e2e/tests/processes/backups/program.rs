@@ -267,7 +267,7 @@ impl Backup {
         )
     }
 
-    fn command(&self, verb: &str, cluster: Option<&Cluster>) -> Result<Command> {
+    pub(super) fn command(&self, verb: &str, cluster: Option<&Cluster>) -> Result<Command> {
         let mut command = Command::new(environment::raftery()?);
         if self.is_unprivileged && rustix::process::geteuid().is_root() {
             command = Command::new("setpriv");

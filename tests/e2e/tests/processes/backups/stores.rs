@@ -3,6 +3,7 @@
 //! [`servers`] starts the stores, and [`gate`] changes their answers. The other modules are tests.
 
 mod directories;
+mod downloads;
 mod each;
 mod faults;
 mod gate;

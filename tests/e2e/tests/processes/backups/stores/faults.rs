@@ -14,7 +14,7 @@ use super::{check_restore, delete_all, with_large_base};
 use crate::backups::program::Backup;
 use crate::backups::{QUICK, assert_refused, put, s3, single};
 
-fn behind_gate(server: &S3Server, mut backup: Backup) -> Result<(Gate, Backup)> {
+pub(super) fn behind_gate(server: &S3Server, mut backup: Backup) -> Result<(Gate, Backup)> {
     let gate = Gate::start(Some(server.address()), None)?;
     backup.variables[0].1.clone_from(&gate.endpoint);
     Ok((gate, backup))
