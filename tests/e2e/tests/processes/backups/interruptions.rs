@@ -21,9 +21,7 @@ use tonic::{Request, Response, Status};
 
 use super::program::Backup;
 use super::state::State;
-use super::{
-    QUICK, TIMEOUT, assert_refused, back_up, check_unbound, quick_cluster, single, waiting,
-};
+use super::{QUICK, TIMEOUT, assert_refused, back_up, check_unbound, single, waiting};
 use crate::snapshots::history::write_large;
 use crate::snapshots::start_waiting;
 
@@ -44,10 +42,7 @@ struct Relay {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_restore_continues_even_from_another_base() -> Outcome {
-    let (it, mut target) = tokio::try_join!(TwoBases::record(), waiting())?;
-    let mut old = quick_cluster(1)?;
-    old.set("cluster-version-max", "9");
-    start_waiting(&mut old).await?;
+    let (it, mut target, old) = tokio::try_join!(TwoBases::record(), waiting(), waiting())?;
     it.kill_after(&old, |step| matches!(step, Step::Records(_)))
         .await?;
     it.kill_after(
@@ -204,6 +199,13 @@ fn remove_bitmap(base: &Path) -> Result<()> {
 #[tonic::async_trait]
 impl Import for Relay {
     async fn step(&self, request: Request<StepRequest>) -> Result<Response<Progress>, Status> {
+        // A sender uses the log only if the member is too old for stages.
+        let is_old = (self.is_last)(&Step::Records(Default::default()));
+        if is_old && matches!(request.get_ref().step, Some(Step::Stage(_))) {
+            return Err(Status::invalid_argument(
+                "the source or the step is missing",
+            ));
+        }
         let is_last = request.get_ref().step.as_ref().is_some_and(self.is_last);
         let response = self.member.clone().step(request.into_inner()).await?;
         if is_last {
