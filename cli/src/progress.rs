@@ -231,7 +231,7 @@ impl Task {
     }
 }
 
-fn format_seconds(seconds: u64) -> String {
+pub(crate) fn format_seconds(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         _ => format!("{} min", seconds / 60),

@@ -75,7 +75,9 @@ pub(crate) use options::OptionsSpec;
 pub(crate) use pod_template::{PodSettings, PodTemplate};
 pub(crate) use quotas::QuotasStatus;
 pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
-pub(crate) use restore::{RestorePhase, RestoreStatus, RestoreTarget, RestoreUndo};
+pub(crate) use restore::{
+    RestorePhase, RestoreProgress, RestoreStatus, RestoreTarget, RestoreUndo,
+};
 pub(crate) use rollout::{RolloutPhase, RolloutStatus};
 pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::{Handled, RaftClusterStatus};

@@ -187,6 +187,7 @@ pub(crate) fn plan(
             job,
         }),
         order: desired.restore.as_ref().and_then(|it| it.order.clone()),
+        receipt: (desired.restore.as_ref()).and_then(|it| it.receipt_for_pod().map(str::to_owned)),
         is_stopped: members.is_stopped,
         endpoint: endpoint_for(desired, members.access),
         has_server_ca: server.is_none_or(|secret| has_key(secret, CA_KEY)),

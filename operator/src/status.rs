@@ -22,6 +22,7 @@ mod ready;
 mod reconciling;
 mod recovery;
 mod restore;
+mod restore_progress;
 mod restore_succeeded;
 mod rollout;
 mod stalled;
@@ -99,7 +100,7 @@ pub(crate) fn compute_status(
         import: import::import(view, previous.import.as_ref()),
         backup: inputs.backup.status.clone(),
         recovery,
-        restore: restore::status(inputs),
+        restore: restore::status(inputs, previous.restore.as_ref(), now),
         rollout: inputs.rollout.cloned(),
         defaults: inputs.desired.applied_defaults.clone(),
         observed_generation: Some(goal.generation),

@@ -7,6 +7,7 @@ use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{LogPosition, MemberRequest, PositionRequest};
 use tonic::{Code, Response, Status};
 
+use super::receipt::Verified;
 use super::recording::Job;
 use crate::catalog::{Cluster, History, Owner, Raise};
 use crate::client::{Reads, Session};
@@ -62,6 +63,15 @@ pub(super) async fn log_position(cluster: &Session, index: u64) -> Result<Option
     let ask = async |channel| if_implemented(InsightClient::new(channel).position(request).await);
     let position = cluster.read("read the position of the log", ask).await?;
     Ok(position.filter(|it| it.leadership.is_some()))
+}
+
+/// Returns true if the cluster's log provably continues the one that was verified.
+pub(super) async fn has_log_of(cluster: &Session, verified: &Verified) -> Result<bool> {
+    let expected = LogPosition {
+        index: verified.index,
+        leadership: Some(verified.leadership),
+    };
+    Ok(log_position(cluster, verified.index).await? == Some(expected))
 }
 
 /// Returns true if the newest users of a history provably come from a copy of the cluster.

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::RETRY_AFTER;
 use super::announce::announce;
 use super::monitor::Task;
+use super::order::Order;
 use super::recording::Recording;
 use crate::catalog::{Care, History, Moment, Object, Work};
 use crate::client::{Hash, Reads, Session};
@@ -118,6 +119,12 @@ impl<'a> Keeper<'a> {
         let Some(base) = Care::base(&history, revision) else {
             return due;
         };
+        if job.defers_upkeep.get() && !recording.care().is_condemned(base.name) {
+            // The backup counts as current only after this read.
+            let reads = job.monitor.order().is_some_and(Order::prepares)
+                && !recording.care().vouches_for(&history, revision);
+            return reads.then_some(Work::Read(base));
+        }
         let limit = base.bytes.max(job.settings.base_bytes);
         let known = self.outweighed_at.filter(|(name, _)| *name == base.name);
         let (_, raw_limit) = *self

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::order::{Answer, Order};
+use super::receipt::{Receipt, Verified};
 use crate::catalog::{Care, Catalog, Flaw, History, Object, Owner};
 use crate::name::HistoryId;
 use crate::restore::{Outcome, Restored};
@@ -99,6 +100,7 @@ struct Facts {
     /// Without the lag and the errors.
     status: Status,
     failing: BTreeMap<Task, String>,
+    receipt: Option<Receipt>,
     forks: Vec<String>,
     wrong_clock: Option<String>,
     /// This process has read the chain that leads to the stored revision.
@@ -117,7 +119,7 @@ impl Monitor {
     #[must_use]
     pub fn with_order(order: Order) -> Self {
         let monitor = Self::default();
-        monitor.answer(|answer| answer.id = order.id);
+        monitor.answer(|answer| (answer.id, answer.is_preparing) = (order.id, order.prepares()));
         Self {
             order: Some(order),
             ..monitor
@@ -160,6 +162,18 @@ impl Monitor {
 
     pub(super) fn answer(&self, change: impl FnOnce(&mut Answer)) {
         change(self.facts().status.order.get_or_insert_default());
+    }
+
+    pub(super) fn set_receipt(&self, receipt: Receipt) {
+        self.facts().receipt = Some(receipt);
+    }
+
+    pub(super) fn set_verified(&self, verified: Option<Verified>, is_preparing: bool) {
+        let mut facts = self.facts();
+        facts.status.order.get_or_insert_default().is_preparing = is_preparing;
+        if let Some(receipt) = &mut facts.receipt {
+            receipt.verified = verified;
+        }
     }
 
     pub(super) fn has_proof(&self) -> bool {
@@ -374,6 +388,11 @@ impl Facts {
                 && lag.is_some_and(|lag| lag.abs() <= lag_max),
             lag_seconds: lag.map(|lag| lag.max(0.0)),
             errors,
+            order: self.status.order.clone().map(|answer| Answer {
+                receipt: (self.receipt.as_ref()).and_then(|it| serde_json::to_string(it).ok()),
+                hindrance: self.failing.values().next().cloned(),
+                ..answer
+            }),
             ..self.status.clone()
         }
     }

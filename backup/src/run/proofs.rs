@@ -1,78 +1,124 @@
-//! Carries out an order: proves that the wanted state restores, and that the cluster's last write does.
+//! Carries out the first part of an order: proves that the wanted state restores.
 
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::time::sleep;
 
-use super::monitor::Task;
-use super::order::{LastWrite, Order, Proof};
-use super::recording::{Job, Recording};
-use super::{RESTORE_RETRY_AFTER_MAX, RETRY_AFTER};
-use crate::catalog::Moment;
-use crate::client::Reads;
+use super::RETRY_AFTER;
+use super::monitor::Monitor;
+use super::order::{Order, Progress};
+use super::receipt::{Inventory, Proof, Receipt};
+use super::recording::Job;
+use crate::catalog::{History, Moment};
+use crate::fault::Fault;
 use crate::restore::{self, Choice};
-use crate::verify::compare;
 use crate::workplace::{Reporter, Unit, Workplace};
 
 /// The previous process may still be storing the wanted moment, or deleting an object that was just listed.
 const RETRIES: u32 = 2;
-const POLL_PERIOD: Duration = Duration::from_millis(200);
 const WARNINGS_MAX: usize = 5;
 
-/// Collects the notes of a trial restore for the person who decides.
-struct Warnings(mpsc::Sender<String>);
+/// Shows the progress of a proof in the answer, and collects its notes for the person who decides.
+struct ProofReporter {
+    title: &'static str,
+    monitor: Monitor,
+    warnings: mpsc::Sender<String>,
+}
 
 /// This needs no cluster, since a restore is most needed when there is none.
 pub(super) async fn prove_restore(job: &Job<'_>) -> Infallible {
     if let Some(order) = job.monitor.order() {
-        let mut result = try_restore(job, order).await;
+        let mut result = prove(job, order).await;
         for retry in 1..=RETRIES {
             if result.is_err() {
                 sleep(RETRY_AFTER * retry).await;
-                result = try_restore(job, order).await;
+                result = prove(job, order).await;
             }
         }
-        job.place.note(&match &result {
-            Ok(proof) => format!(
-                "A test restore has reached revision {}",
-                proof.restored.revision
-            ),
-            Err(error) => format!("Warning: the test restore has failed: {error:#}"),
-        });
-        job.monitor.answer(|answer| match result {
-            Ok(proof) => answer.proof = Some(proof),
-            Err(error) => answer.refusal = Some(format!("{error:#}")),
+        if let Err(error) = &result {
+            job.place
+                .note(&format!("Warning: the test restore has failed: {error:#}"));
+        }
+        job.monitor.answer(|answer| {
+            answer.progress = None;
+            match result {
+                Ok(proof) => answer.proof = Some(proof),
+                Err(error) => answer.refusal = Some(format!("{error:#}")),
+            }
         });
     }
     pending().await
 }
 
-pub(super) async fn prove_last_write(recording: &Recording<'_>) -> Infallible {
-    let (job, mut pause) = (recording.job, RETRY_AFTER);
-    while job.monitor.order().is_some_and(|it| it.stores_last_write) {
-        // Two restores at once would need twice the temporary files.
-        while !job.monitor.has_proof() {
-            sleep(POLL_PERIOD).await;
+/// Returns a workplace whose progress shows in the answer, and the receiver of its warnings.
+pub(super) fn reporting(
+    job: &Job<'_>,
+    title: &'static str,
+) -> Result<(Workplace, mpsc::Receiver<String>)> {
+    let (warnings, receiver) = mpsc::channel();
+    let reporter = ProofReporter {
+        title,
+        monitor: job.monitor.clone(),
+        warnings,
+    };
+    let place = Workplace::new(job.place.dir().to_owned(), Arc::new(reporter))?;
+    Ok((place, receiver))
+}
+
+async fn prove(job: &Job<'_>, order: &Order) -> Result<Proof> {
+    if let Some(receipt) = order.receipt() {
+        match check_receipt(job, order, &receipt).await {
+            Ok(()) => {
+                job.place.note("The earlier test restore is still valid");
+                return Ok(receipt.proof);
+            }
+            Err(fault) if fault.is::<Fault>() => {
+                job.place
+                    .note(&format!("Repeating the test restore, because {fault}"));
+            }
+            Err(error) => return Err(error),
         }
-        let result = verify_last_write(recording).await;
-        job.monitor
-            .set_error(job.place, Task::LastWrite, result.as_ref().err());
-        if let Ok(last) = result {
-            job.place.note(&format!(
-                "Verified: the backup has the last write, revision {}",
-                last.revision
-            ));
-            job.monitor.answer(|answer| answer.last_write = Some(last));
-            break;
-        }
-        sleep(pause).await;
-        pause = (pause * 2).min(RESTORE_RETRY_AFTER_MAX);
     }
-    pending().await
+    let proof = try_restore(job, order).await?;
+    job.place.note(&format!(
+        "A test restore has reached revision {}",
+        proof.revision
+    ));
+    if let Some(settings) = order.settings.clone().filter(|_| order.prepares()) {
+        let receipt = Receipt {
+            settings,
+            time: order.time,
+            inventory: Inventory::of(&list(job, &proof).await?),
+            proof: proof.clone(),
+            verified: None,
+        };
+        job.monitor.set_receipt(receipt);
+    }
+    Ok(proof)
+}
+
+async fn check_receipt(job: &Job<'_>, order: &Order, receipt: &Receipt) -> Result<()> {
+    let proof = &receipt.proof;
+    ensure!(
+        order.history.as_ref() == Some(&proof.history)
+            && order.time == receipt.time
+            && order.revision == order.time.is_none().then_some(proof.revision),
+        Fault::Mismatch("the earlier one had another target".to_owned())
+    );
+    let history = list(job, proof).await?;
+    (receipt.inventory.check(job.bucket, job.place, &history)).await
+}
+
+/// Returns the present objects of the proven history.
+async fn list(job: &Job<'_>, proof: &Proof) -> Result<History> {
+    let (id, moment) = (&proof.history, Moment::Revision(proof.revision));
+    let mut histories = job.bucket.catalog().await?.histories.into_iter();
+    histories
+        .find(|it| it.id.to_string() == *id && it.base_for(moment).is_some())
+        .with_context(|| Fault::Mismatch(format!("the history {id} no longer has {moment}")))
 }
 
 async fn try_restore(job: &Job<'_>, order: &Order) -> Result<Proof> {
@@ -87,52 +133,30 @@ async fn try_restore(job: &Job<'_>, order: &Order) -> Result<Proof> {
         keeps_revision: false,
         accepts_mismatch: false,
     };
-    let (sender, warnings) = mpsc::channel();
-    let place = Workplace::new(job.place.dir().to_owned(), Arc::new(Warnings(sender)))?;
+    let (place, warnings) = reporting(job, "Test restore")?;
     let (restored, bytes) = restore::on_trial(job.bucket, &place, choice).await?;
-    let warnings = warnings.try_iter().take(WARNINGS_MAX).collect();
     Ok(Proof {
-        restored,
+        history: restored.history.to_string(),
+        revision: restored.revision,
+        time: restored.time,
+        new_revision: restored.new_revision,
+        keys: restored.keys,
+        leases: restored.leases,
+        users: restored.users,
         bytes,
-        warnings,
+        warnings: warnings.try_iter().take(WARNINGS_MAX).collect(),
     })
 }
 
-async fn verify_last_write(recording: &Recording<'_>) -> Result<LastWrite> {
-    let job = recording.job;
-    // The hash leaves out the users. A point follows their upload.
-    while !recording.has_written_point() {
-        job.monitor.request_flush();
-        sleep(POLL_PERIOD).await;
+impl Reporter for ProofReporter {
+    fn report(&self, label: &'static str, _: Unit, done: u64, total: u64) {
+        let step = format!("{}: {}", self.title, label.to_lowercase());
+        self.monitor
+            .answer(|answer| answer.progress = Some(Progress { step, done, total }));
     }
-    let (cluster_id, hash) = job.cluster.separate().hash().await?;
-    ensure!(
-        cluster_id == recording.id.cluster_id,
-        "the endpoints lead to several clusters"
-    );
-    let revision = hash.revision;
-    recording.await_stored(revision).await;
-    let history = recording.history().clone();
-    let base = history
-        .base_for(Moment::Revision(revision))
-        .with_context(|| format!("no base backup leads to the cluster's revision {revision}"))?;
-    compare(job.bucket, job.place, &history, base, hash).await?;
-    let lineage = recording
-        .cluster
-        .lineage
-        .context("the cluster reports no lineage")?;
-    Ok(LastWrite {
-        lineage: format!("{lineage:x}"),
-        history: history.id,
-        revision,
-    })
-}
-
-impl Reporter for Warnings {
-    fn report(&self, _: &'static str, _: Unit, _: u64, _: u64) {}
 
     fn note(&self, text: &str) {
-        // Nobody listens once the trial has ended.
-        let _ = self.0.send(text.trim_start_matches("Warning: ").to_owned());
+        // Nobody listens once the proof has ended.
+        let _ = (self.warnings).send(text.trim_start_matches("Warning: ").to_owned());
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Job<'a> {
     pub(super) monitor: &'a Monitor,
     /// The history and the revision at which another process has stopped this one, until it stores a recovery point.
     pub(super) contested_at: Cell<Option<(HistoryId, i64)>>,
+    /// A restore in place postpones routine bases and verifications. They would void its receipt, or prolong its downtime.
+    pub(super) defers_upkeep: Cell<bool>,
     has_uploaded: Cell<bool>,
     /// The store's newest time, and when it was first listed.
     store_time: Cell<(Option<Timestamp>, Instant)>,
@@ -97,6 +99,7 @@ impl<'a> Job<'a> {
             settings,
             monitor,
             contested_at: Cell::new(None),
+            defers_upkeep: Cell::new(monitor.order().is_some_and(|it| it.settings.is_some())),
             has_uploaded: Cell::new(false),
             store_time: Cell::new((None, Instant::now())),
         }

@@ -48,9 +48,18 @@ pub(super) async fn find<'a>(
         None => job.monitor.show_no_history(),
     }
     let (cluster, mut known, mut heads) = (cluster?, BTreeMap::new(), BTreeMap::new());
+    let verified = match newest.filter(|_| broken.is_none()) {
+        Some(history) => verified_until(job, history).await?,
+        None => None,
+    };
     let plan = loop {
         let history = match catalog.start(&cluster, &known) {
             Start::Write(plan) => break plan,
+            // The process that issued the receipt has compared the older histories, and has left them as forks.
+            Start::Compare(id) if verified.is_some_and(|(own, _)| own != id) => {
+                known.insert(id, Kinship::Differs);
+                continue;
+            }
             Start::Compare(id) => catalog.history(id).context("the history is gone")?,
             Start::WrongOwner(other) => {
                 let owner = catalog
@@ -74,7 +83,8 @@ pub(super) async fn find<'a>(
                 let (head, _) = heads.entry(history.id).or_insert(head);
                 let is_broken = broken
                     .is_some_and(|(id, revision)| id == history.id && revision >= head.revision);
-                kinship(job, &cluster, history, head, is_broken).await?
+                let verified = verified.map(|(_, revision)| revision);
+                kinship(job, &cluster, history, head, is_broken, verified).await?
             }
             Err(error) if error.is::<Fault>() && newest.is_some_and(|it| it.id != history.id) => {
                 Kinship::Unknown
@@ -93,6 +103,17 @@ pub(super) async fn find<'a>(
         return Ok(None);
     }
     carry_out(job, catalog, cluster, plan, head).await
+}
+
+/// Returns the revision up to which the order's receipt shows that the cluster has the writes of this history.
+async fn verified_until(job: &Job<'_>, history: &History) -> Result<Option<(HistoryId, i64)>> {
+    let verified = job.monitor.order().and_then(|it| it.receipt()?.verified);
+    let Some(verified) = verified.filter(|it| it.inventory.history == history.id.to_string())
+    else {
+        return Ok(None);
+    };
+    let holds = identity::has_log_of(job.cluster, &verified).await?;
+    Ok(holds.then_some((history.id, verified.revision)))
 }
 
 async fn carry_out<'a>(
@@ -168,13 +189,14 @@ async fn carry_out<'a>(
     )))
 }
 
-/// Compares the newest revision if the cluster can still send it, and all keys and users.
+/// Compares the newest revision if the cluster can still send it, and all keys and users unless they are `verified`.
 async fn kinship(
     job: &Job<'_>,
     cluster: &Cluster,
     history: &History,
     head: &mut Cursor,
     is_broken: bool,
+    verified: Option<i64>,
 ) -> Result<Kinship> {
     // The members of an etcd that was upgraded from 3.4 can disagree on the auth revision.
     if cluster.lineage.is_some()
@@ -189,10 +211,18 @@ async fn kinship(
             return Ok(Kinship::Differs);
         }
     }
+    if verified >= Some(head.revision) {
+        // After a compaction, the cluster may be unable to repeat this revision.
+        head.digest = None;
+        return Ok(Kinship::Continues);
+    }
     let mut follower = Follower::new(job.cluster.separate(), history.id.cluster_id, *head);
     while !is_broken && head.digest.is_some() {
         if follower.is_confirmed() {
             drop(follower);
+            if verified.is_some() {
+                return Ok(Kinship::Continues);
+            }
             // A heartbeat or a script may have repeated the last write on other data.
             let compared = timeout(
                 SECOND_OPINION_TIMEOUT,

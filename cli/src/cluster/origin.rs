@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::progress::format_seconds;
+
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Import {
@@ -62,12 +64,21 @@ pub(super) struct Restore {
     pub(super) request: String,
     pub(super) phase: String,
     pub(super) message: String,
+    pub(super) progress: Option<RestoreProgress>,
     pub(super) advice: Option<String>,
     pub(super) dry_run: bool,
     pub(super) discard: bool,
     pub(super) target: Option<Target>,
     pub(super) revision_before: Option<i64>,
     undo: Option<Undo>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct RestoreProgress {
+    step: String,
+    percent: Option<u64>,
+    seconds_left: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -106,6 +117,19 @@ impl Restore {
             }
             None => self.message.clone(),
         }
+    }
+}
+
+impl fmt::Display for RestoreProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.step)?;
+        if let Some(percent) = self.percent {
+            write!(f, ", {percent}%")?;
+        }
+        if let Some(seconds) = self.seconds_left {
+            write!(f, ", {} left", format_seconds(seconds))?;
+        }
+        Ok(())
     }
 }
 

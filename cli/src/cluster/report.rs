@@ -195,6 +195,9 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
             "Restore: ",
             &format!("{}: {}", restore.phase, restore.describe()),
         );
+        if let Some(progress) = &restore.progress {
+            screen.paragraph("         ", &progress.to_string());
+        }
     }
     if let Some(rollout) = &cluster.status.rollout {
         screen.paragraph("Rollout: ", &describe_rollout(rollout));

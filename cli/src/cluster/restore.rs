@@ -288,6 +288,9 @@ impl Session<'_> {
                 ),
                 phase => self.note(&format!("{phase}: {}", own.message)),
             }
+            if let Some(progress) = &own.progress {
+                self.note(&format!("  {progress}"));
+            }
             if let Some(stalled) = cluster
                 .condition("Stalled", "True")
                 .filter(|_| !own.keeps_old_data())

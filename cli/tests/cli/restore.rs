@@ -74,6 +74,7 @@ fn status(value: &str, phase: &str) -> Value {
     json!({
         "request": without(value, &["dry-run", "discard", "cancel"]),
         "phase": phase, "message": format!("it is {phase}"),
+        "progress": {"step": "Import", "percent": 40, "secondsLeft": 180},
         "advice": "Run `kubectl raftery restore demo --revision 9`.",
         "dryRun": value.ends_with("dry-run"), "discard": value.ends_with("discard"),
         "target": {"history": "0001-ab", "revision": 7, "time": "noon", "warnings": ["a gap"]},
@@ -138,6 +139,7 @@ async fn a_restore_that_cannot_go_on_says_why() -> Result<()> {
             0,
             "another restore is in progress",
         ),
+        ("--timeout 2s", &["Restoring"], 0, "Import, 40%, 3 min left"),
         ("--discard", &["Held"], 0, "add --yes"),
         ("--cancel", &["Storing", "Replacing"], 1, "too late"),
         ("--cancel", &["Done"], 0, "nothing to cancel"),

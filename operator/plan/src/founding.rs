@@ -106,8 +106,12 @@ pub(crate) fn find_conflict(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Clients wait for a restored cluster, so it does without members that cannot run. They join later.
 fn is_enough_to_restore(view: &ClusterView<'_>, ordinals: impl Iterator<Item = u32>) -> bool {
-    let pods = ordinals.filter_map(|ordinal| view.node(ordinal).and(view.pod(ordinal)));
-    let running = pods.filter(|pod| view.uptime(pod) >= STRAGGLER_TIME);
+    let present = Vec::from_iter(ordinals.filter(|at| view.node(*at).is_some()));
+    let note = view.notes.restore.as_ref().filter(|it| it.refounds());
+    let is_absent = |at| view.node(at).is_none() && note.is_some_and(|it| it.absent.contains(&at));
+    let expects_more = (0..view.spec.replicas).any(|at| !present.contains(&at) && !is_absent(at));
+    let pods = present.iter().filter_map(|at| view.pod(*at));
+    let running = pods.filter(|pod| !expects_more || view.uptime(pod) >= STRAGGLER_TIME);
     view.spec.restores_backup && running.count() > view.spec.replicas as usize / 2
 }
 

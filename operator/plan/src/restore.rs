@@ -23,7 +23,9 @@ use crate::step::{Grace, Step};
 use crate::view::ClusterView;
 
 pub use crate::restore_state::request::{Point, Request};
-pub use crate::restore_state::{LastWrite, Note, Order, Phase, Proof, Report, Reset, Room, Seen};
+pub use crate::restore_state::{
+    LastWrite, Note, Order, Phase, Progress, Proof, Report, Reset, Room, Seen,
+};
 pub(crate) use phases::refresh;
 pub(crate) use reset::hide_old_data;
 

@@ -26,6 +26,9 @@ pub struct Note {
     pub order: Option<Order>,
     /// The data that the cluster gets.
     pub proof: Option<Proof>,
+    /// The last [`Report::receipt`] for that proof.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) receipt: Option<String>,
     /// The highest revision that a member had at the proof.
     pub revision_before: Option<i64>,
     /// The backup has the old data here.
@@ -38,6 +41,9 @@ pub struct Note {
     pub(crate) troubled_since: Option<Timestamp>,
     /// The UIDs of the claims to delete. An outdated note can therefore delete no others.
     pub(crate) old_claims: Vec<String>,
+    /// The ordinals that did not respond before clients were locked out, nor since. The new cluster does not wait for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) absent: Vec<u32>,
 
     /// The keys of earlier requests, to which a GitOps tool may revert the annotation.
     pub(crate) earlier: Vec<String>,
@@ -59,13 +65,13 @@ pub struct Reset {
 /// The phases of a restore, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// The backup's pod restores into a temporary file.
+    /// The backup's pod performs a test restore, and compares the backup with the cluster.
     Proving,
     /// A dry run ends here.
     Proven,
     /// The members restart on a port that only the backup's pod uses.
     Fencing,
-    /// The pod stores the last write, verifies it, and repeats the proof.
+    /// The pod stores and verifies the last changes. Without a valid receipt, it repeats both proofs.
     Storing,
     /// The old members stop, and volumes that cannot be kept are deleted. From here on, the restore
     /// cannot be cancelled.
@@ -104,8 +110,28 @@ pub struct Report {
     pub proof: Option<Proof>,
     /// Set once it has failed.
     pub refusal: Option<String>,
-    /// Set once a restore of the cluster's last revision had the cluster's hash.
+    /// Set once the pod has verified that the cluster's last revision restores.
     pub last_write: Option<LastWrite>,
+    /// Lets the next pod skip the work that this one has done. That pod checks whether it still holds.
+    pub receipt: Option<String>,
+    /// The pod is still comparing the backup with the cluster. Pods before 0.11.0 do that only behind the fence.
+    pub is_preparing: bool,
+    /// An error that delays this comparison.
+    pub hindrance: Option<String>,
+    /// Set during long work.
+    pub progress: Option<Progress>,
+}
+
+/// How far a long step has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// Its name, for users.
+    pub step: String,
+    /// The finished part of `total`.
+    pub done: u64,
+    /// In any unit. 0 is unknown.
+    pub total: u64,
 }
 
 /// The result of a trial restore.
@@ -203,6 +229,12 @@ impl Note {
     /// Returns whether the operator works on the restore or waits for the backup's pod.
     pub fn is_busy(&self) -> bool {
         self.phase == Phase::Proving || self.is_under_way()
+    }
+
+    /// Returns the receipt that goes with the order. A change of it restarts the pod.
+    pub fn receipt_for_pod(&self) -> Option<&str> {
+        let order = self.order.as_ref()?;
+        self.receipt.as_deref().filter(|_| order.stores_last_write)
     }
 
     /// Returns the state to restore, which the proof pins. A time stays, because users have no

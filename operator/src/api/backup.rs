@@ -71,7 +71,7 @@ pub(crate) struct BackupSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) volume_claim_name: Option<String>,
-    /// Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+    /// Another existing PersistentVolumeClaim, for temporary files. They take twice the size of
     /// the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]

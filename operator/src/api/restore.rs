@@ -1,5 +1,6 @@
 //! `status.restore`: a restore in place.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,9 @@ pub(crate) struct RestoreStatus {
     pub(crate) phase: RestorePhase,
     /// Describes the phase, with the cause of a failure.
     pub(crate) message: String,
+    /// The long step that is running. It changes at most every five seconds within a phase.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) progress: Option<RestoreProgress>,
     /// The commands that confirm, cancel or undo the restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) advice: Option<String>,
@@ -46,6 +50,29 @@ pub(crate) enum RestorePhase {
     Done,
     Refused,
     Cancelled,
+}
+
+/// A long step of a restore in place.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RestoreProgress {
+    /// The name of the step.
+    pub(crate) step: String,
+    /// The finished part of the step, if its size is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) percent: Option<i32>,
+    /// The estimated time from updatedAt to the end of the step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) seconds_left: Option<i64>,
+    /// The finished part at startedAt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) start_percent: Option<i32>,
+    /// When the operator first saw the step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) started_at: Option<Time>,
+    /// When these values last changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) updated_at: Option<Time>,
 }
 
 /// The data that the cluster gets.

@@ -203,6 +203,34 @@ async fn a_restore_in_place_overrules_the_bootstrap() {
         "backup restore s3://b/demo --revision=7 --history=0001-a"
     );
     assert_eq!(variable(&world, "RAFTERY_BACKUP_OWN_URL"), Value::Null);
+    assert_eq!(
+        world.object(DEMO)["status"]["restore"]["progress"]["step"],
+        "Import"
+    );
+}
+
+#[tokio::test]
+async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
+    let mut orders = Vec::new();
+    for (phase, url) in [
+        ("Fencing", URL),
+        ("Storing", URL),
+        ("Storing", "s3://b/other"),
+    ] {
+        let mut world = World::with_demo(&json!({"backup": {"url": url}})).await;
+        let mut patch = in_phase(phase);
+        let note = &mut patch["status"]["operator"]["restore"];
+        note["order"] = json!({"id": Timestamp::now(), "storesLastWrite": phase == "Storing"});
+        note["receipt"] = json!("text");
+        world.api.patch(DEMO, &patch);
+        run(&mut world, &Model::founded(3), None).await;
+        let order = variable(&world, "RAFTERY_BACKUP_ORDER");
+        orders.push(serde_json::from_str::<Value>(order.as_str().unwrap()).unwrap());
+    }
+    assert_eq!(orders[0]["receipt"], Value::Null);
+    assert_eq!(orders[1]["receipt"], "text");
+    assert_eq!(orders[0]["settings"], orders[1]["settings"]);
+    assert_ne!(orders[1]["settings"], orders[2]["settings"]);
 }
 
 #[tokio::test]

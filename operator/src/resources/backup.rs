@@ -51,6 +51,9 @@ pub(crate) struct BackupWorkload {
     /// The work for a restore in place. Without it, the hash is that of older operators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) order: Option<Order>,
+    /// The work that an earlier pod has done for the order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) receipt: Option<String>,
     /// The operator's image, if that of the members lacks the program. An upgrade of the operator
     /// changes it, and must restart nothing.
     #[serde(skip)]
@@ -77,6 +80,13 @@ impl BackupWorkload {
             "inheritedMetadata": desired.spec.inherited_metadata,
             "serverSecret": desired.tls.server_secret,
         })))
+    }
+
+    /// A receipt says nothing about another URL, key, credentials or image, so it is tied to this hash.
+    fn settings_hash(&self, desired: &DesiredCluster) -> String {
+        let mut settings = self.clone();
+        (settings.order, settings.receipt) = (None, None);
+        settings.hash(desired)
     }
 
     fn own_hash(&self) -> String {
@@ -242,7 +252,10 @@ fn environment(
         }));
     }
     if let Some(order) = &workload.order {
-        variables.insert("RAFTERY_BACKUP_ORDER".to_owned(), json!(order).to_string());
+        let mut value = json!(order);
+        value["settings"] = json!(workload.settings_hash(desired));
+        value["receipt"] = json!(workload.receipt);
+        variables.insert("RAFTERY_BACKUP_ORDER".to_owned(), value.to_string());
         // The spec may name other hosts, to match its own certificate.
         if order.stores_last_write
             && let Some(urls) = variables.get_mut("ETCDCTL_ENDPOINTS")

@@ -1,17 +1,30 @@
 //! `status.restore`, and why a cluster that is restored in place serves no clients.
 
+use k8s_openapi::jiff::Timestamp;
 use raftery_plan::restore::{Note, Phase};
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
+use super::restore_progress::progress;
 use crate::api::{RestorePhase, RestoreStatus, RestoreTarget, RestoreUndo};
 
-pub(super) fn status(inputs: &StatusInputs<'_>) -> Option<RestoreStatus> {
+pub(super) fn status(
+    inputs: &StatusInputs<'_>,
+    previous: Option<&RestoreStatus>,
+    now: Timestamp,
+) -> Option<RestoreStatus> {
     let note = inputs.plan.notes.restore.as_ref()?;
+    let previous = previous.filter(|it| it.request == note.request.key && it.phase == phase(note));
     Some(RestoreStatus {
         request: note.request.key.clone(),
         phase: phase(note),
         message: note.summary(),
+        progress: progress(
+            inputs,
+            note,
+            previous.and_then(|it| it.progress.as_ref()),
+            now,
+        ),
         advice: note.advice(&inputs.desired.goal),
         dry_run: note.request.is_dry_run,
         discard: note.request.discards,

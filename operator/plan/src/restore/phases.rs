@@ -23,6 +23,9 @@ const RESTART_TIME: Duration = Duration::from_secs(90);
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(30);
 /// The cache shows a new pod within this time.
 const CACHE_DELAY: Duration = Duration::from_secs(20);
+/// A restore goes on without the early comparison once that has failed for so long.
+const HINDRANCE_TIME: Duration = Duration::from_secs(30);
+const HINDRANCE_CHARS_MAX: usize = 500;
 const EARLIER_KEYS_MAX: usize = 16;
 const READ_ONLY: &str = "the cluster is paused or blocked";
 const UNPROVEN: &str = "no pod has run successfully with the last change of the spec yet. Wait \
@@ -145,13 +148,14 @@ fn begin(view: &ClusterView<'_>, request: &Request, earlier: Vec<String>) -> Not
         since: view.now,
         order: None,
         proof: None,
+        receipt: None,
         revision_before: None,
         undo: None,
         cause: None,
         room: view.observed.restore.room,
         troubled_since: None,
         old_claims: Vec::new(),
-
+        absent: Vec::new(),
         earlier,
     };
     let refusal = if !view.notes.founded {
@@ -191,9 +195,23 @@ fn advance(view: &ClusterView<'_>, note: &mut Note) -> Result<(), String> {
         Phase::Done | Phase::Refused | Phase::Cancelled => None,
     };
     if let Some(phase) = next {
+        keep_receipt(view, note);
+        note.absent.retain(|ordinal| view.node(*ordinal).is_none());
         note.enter(phase, view.now);
     }
     Ok(())
+}
+
+/// A receipt changes with each write of a client, so the note takes it only with a new phase.
+fn keep_receipt(view: &ClusterView<'_>, note: &mut Note) {
+    let state = |it: &Proof| (it.history.clone(), it.revision);
+    if let Some(report) = report(view, note).filter(|it| it.receipt.is_some())
+        && report.proof.as_ref().map(state) == note.proof.as_ref().map(state)
+        // A pod that has restarted may not have come as far as its predecessor.
+        && (!report.is_preparing || note.receipt.is_none())
+    {
+        note.receipt.clone_from(&report.receipt);
+    }
 }
 
 fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
@@ -212,19 +230,42 @@ fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>,
     if tries_template(view) {
         return overdue(view, note, Some(UNPROVEN.to_owned())).map_or(Ok(None), Err);
     }
-    (note.proof, note.revision_before) = (Some(proof.clone()), highest_revision(view));
+    let mut proof = proof.clone();
+    if let Some(report) = report(view, note).filter(|it| it.is_preparing) {
+        let Some(cause) = why_unprepared(view, note, report) else {
+            return Ok(None);
+        };
+        proof.warnings.push(format!(
+            "clients may be locked out for longer, because the backup could not be compared with \
+             the cluster in advance: {cause}"
+        ));
+    }
+    (note.proof, note.revision_before) = (Some(proof), highest_revision(view));
     if note.request.is_dry_run {
         return volumes::check(view, note).map(|()| Some(Phase::Proven));
     }
     start_fencing(view, note)
 }
 
+/// Returns a cause once it is no use waiting for the comparison that shortens the downtime.
+fn why_unprepared(view: &ClusterView<'_>, note: &mut Note, report: &Report) -> Option<String> {
+    if has_lost_quorum(view) {
+        return Some(NO_LEADER.to_owned());
+    }
+    let hindrance = report.hindrance.as_ref();
+    let hindrance = hindrance.map(|it| it.chars().take(HINDRANCE_CHARS_MAX).collect());
+    overdue_after(view, note, hindrance, HINDRANCE_TIME)
+}
+
 fn await_confirmation(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
     note.order
         .take_if(|_| view.time_since(note.since) >= PROOF_VALID_FOR);
+    // A pod that has restarted may have other settings, for which the receipt does not hold.
+    let has_begun_again =
+        report(view, note).is_some_and(|it| it.is_preparing && it.hindrance.is_none());
     match note.order {
         _ if note.request.is_dry_run => Ok(None),
-        Some(_) if !tries_template(view) => {
+        Some(_) if !tries_template(view) && !has_begun_again => {
             check_cluster(view, note).and_then(|()| start_fencing(view, note))
         }
         _ => Ok(Some(Phase::Proving)),
@@ -241,9 +282,14 @@ fn tries_template(view: &ClusterView<'_>) -> bool {
     view.is_on_trial() && !is_moot
 }
 
-fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+fn has_lost_quorum(view: &ClusterView<'_>) -> bool {
     let leaderless = view.notes.leaderless_since.map(|at| view.time_since(at));
-    if !view.may_have_quorum() && leaderless >= Some(LEADER_LOST_AFTER) {
+    !view.may_have_quorum() && leaderless >= Some(LEADER_LOST_AFTER)
+}
+
+fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
+    note.absent = Vec::from_iter((0..view.spec.replicas).filter(|at| view.node(*at).is_none()));
+    if has_lost_quorum(view) {
         note.cause = Some(NO_LEADER.to_owned());
     } else if let Some(ordinal) = view.volume_kept_by_pod().filter(|_| !note.request.discards) {
         let claim = view.spec.claim_name(ordinal);
@@ -328,6 +374,15 @@ fn find_gap_in_fence(view: &ClusterView<'_>, note: &Note) -> Option<String> {
 
 /// Returns the cause once a trouble has lasted, or the pod has taken too long without one.
 fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> Option<String> {
+    overdue_after(view, note, trouble, restart_time(view))
+}
+
+fn overdue_after(
+    view: &ClusterView<'_>,
+    note: &mut Note,
+    trouble: Option<String>,
+    patience: Duration,
+) -> Option<String> {
     note.troubled_since = trouble
         .as_ref()
         .map(|_| note.troubled_since.unwrap_or(view.now));
@@ -341,7 +396,7 @@ fn overdue(view: &ClusterView<'_>, note: &mut Note, trouble: Option<String>) -> 
             limit.as_secs() / 60
         )
     };
-    (trouble.filter(|_| lasted >= Some(restart_time(view))))
+    (trouble.filter(|_| lasted >= Some(patience)))
         .or_else(|| (view.time_since(note.since) >= limit).then(slow))
 }
 
@@ -432,6 +487,9 @@ impl Note {
             Phase::Proven | Phase::Fencing | Phase::Replacing => self.order.take(),
             Phase::Restoring | Phase::Done | Phase::Refused | Phase::Cancelled => None,
         };
+        if phase == Phase::Proving || self.order.is_none() {
+            self.receipt = None;
+        }
     }
 
     fn end(&mut self, phase: Phase, cause: Option<String>, now: Timestamp) {

@@ -14,7 +14,9 @@ impl Note {
             .unwrap_or_default()
             .trim_end_matches('.');
         match self.phase {
-            Phase::Proving => "the backup pod is performing a test restore".to_owned(),
+            Phase::Proving => {
+                "the backup pod is performing a test restore and verifying the backup".to_owned()
+            }
             Phase::Proven => format!(
                 "{data} can be restored. That undoes all writes after {}",
                 proof.time
@@ -54,7 +56,7 @@ impl Note {
                 annotate(",cancel")
             ),
             _ if self.is_held() && self.request.discards => format!(
-                "The old data is deleted once the backup pod has repeated the test restore. \
+                "The old data is deleted once the backup pod has confirmed the test restore. \
                  {cancel}"
             ),
             _ if self.is_held() => format!(

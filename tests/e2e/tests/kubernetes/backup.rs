@@ -2,6 +2,7 @@
 
 mod histories;
 mod in_place;
+mod lockout;
 mod stops;
 mod upgrade;
 

@@ -13,6 +13,7 @@ mod histories;
 mod kills;
 mod listings;
 mod model;
+mod orders;
 mod outages;
 mod past;
 mod program;

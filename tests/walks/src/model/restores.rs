@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use raftery_plan::restore::{LastWrite, Note, Phase, Proof, Report, Reset, Room, Seen};
 use raftery_plan::{ClusterId, Lineage, Plan, Step};
 
 use super::Model;
 use super::raft::Raft;
 
-const TRIAL_TIME: Duration = Duration::from_secs(4);
+/// The backup's pod reads the data of a small cluster in this time.
+const PASS_TIME: Duration = Duration::from_secs(2);
+const COMPARED: &str = "compared";
 
 #[derive(Clone, Debug, Default)]
 pub struct Restores {
@@ -16,8 +19,10 @@ pub struct Restores {
     pub is_damaged: bool,
     /// The backup can be read, but takes no writes.
     pub is_read_only: bool,
-    /// The nodes cannot erase their own data.
+    /// The nodes cannot erase their own data, and the backup's pod knows no receipts.
     pub has_old_members: bool,
+    /// Each pass over all data takes this much longer.
+    pub time_for_data: Duration,
     /// The number of writes that clients were told to be durable.
     pub acknowledged: i64,
     /// The keys of the requests that have replaced the data.
@@ -28,6 +33,7 @@ pub struct Restores {
     /// The clusters whose data restores have given up.
     pub(super) old_clusters: Vec<ClusterId>,
     report: Option<Report>,
+    pod_started: Timestamp,
     /// The last write that the backup has verified.
     verified: Option<LastWrite>,
     /// The keys that the backup has proven, that a person has confirmed, and that may lose writes.
@@ -111,6 +117,9 @@ impl Model {
         if note == self.restores.copy && plan.notes.reset == self.restores.reset {
             return;
         }
+        if let Some(note) = &note {
+            self.check_receipt(note);
+        }
         let was_replacing = self.is_replacing();
         if note.as_ref().is_some_and(|it| it.phase == Phase::Restoring) && was_replacing {
             self.check_old_data();
@@ -163,29 +172,67 @@ impl Model {
         if self.restore_phase() == Some(Phase::Restoring) {
             self.import_half();
         }
-        self.answer_order(backup_reads);
+        self.answer_order(clients_write, backup_reads);
     }
 
-    fn answer_order(&mut self, can_read: bool) {
+    fn answer_order(&mut self, is_serving: bool, is_fenced: bool) {
         let (lineage, restores) = (self.lineage(), &mut self.restores);
-        let Some(Note {
-            order: Some(order),
-            request,
-            ..
-        }) = &self.notes.restore
+        let Some(
+            note @ Note {
+                order: Some(order), ..
+            },
+        ) = &self.notes.restore
         else {
             return;
         };
+        let key = &note.request.key;
+        let prepares = !order.stores_last_write && !restores.has_old_members;
         restores.report.take_if(|report| report.id != order.id);
-        let report = restores.report.get_or_insert_with(|| Report {
-            id: order.id,
-            ..Report::default()
+        let report = restores.report.get_or_insert_with(|| {
+            restores.pod_started = self.now;
+            Report {
+                id: order.id,
+                is_preparing: prepares,
+                ..Report::default()
+            }
         });
-        if order.stores_last_write
-            && can_read
-            && !restores.is_read_only
-            && report.last_write.is_none()
-        {
+        let receipt =
+            (note.receipt_for_pod()).filter(|_| !restores.is_damaged && !restores.has_old_members);
+        let pass = |is_spared: bool| (PASS_TIME + restores.time_for_data) * u32::from(!is_spared);
+        let proven_at = restores.pod_started + pass(receipt.is_some());
+        let compared_at = proven_at + pass(receipt.is_some_and(|it| it.contains(COMPARED)));
+        let can_read = if order.stores_last_write {
+            is_fenced
+        } else {
+            is_serving
+        };
+        report.hindrance = (!can_read || restores.is_read_only).then(|| "no access".to_owned());
+        if self.now >= proven_at && report.proof.is_none() && report.refusal.is_none() {
+            if restores.is_damaged {
+                report.refusal = Some("checksum mismatch".to_owned());
+                return;
+            }
+            let revision = order.point.revision.unwrap_or(restores.acknowledged);
+            restores
+                .proven
+                .extend(receipt.is_none().then(|| key.clone()));
+            report.receipt = prepares.then(|| format!("{key} {revision} "));
+            report.proof = Some(Proof {
+                revision,
+                new_revision: i64::MAX,
+                bytes: 1000,
+                ..Proof::default()
+            });
+        }
+        let is_compared = self.now >= compared_at && report.hindrance.is_none();
+        let Some(proof) = report.proof.as_ref().filter(|_| is_compared) else {
+            return;
+        };
+        if prepares {
+            let (wanted, last) = (proof.revision, restores.acknowledged);
+            report.receipt = Some(format!("{key} {wanted} {COMPARED} {last}"));
+            report.is_preparing = false;
+        } else if order.stores_last_write && report.last_write.is_none() {
             report.last_write = Some(LastWrite {
                 lineage,
                 history: lineage.to_string(),
@@ -193,20 +240,29 @@ impl Model {
             });
             restores.verified.clone_from(&report.last_write);
         }
-        if self.now < order.id + TRIAL_TIME || report.proof.is_some() || report.refusal.is_some() {
+    }
+
+    /// The backup's pod forgets its work.
+    pub fn restart_backup_pod(&mut self) {
+        self.restores.report = None;
+    }
+
+    fn check_receipt(&self, note: &Note) {
+        let Some(proof) = note.proof.as_ref().filter(|_| note.phase == Phase::Storing) else {
             return;
-        }
-        if restores.is_damaged {
-            report.refusal = Some("checksum mismatch".to_owned());
-            return;
-        }
-        restores.proven.push(request.key.clone());
-        report.proof = Some(Proof {
-            revision: order.point.revision.unwrap_or(restores.acknowledged),
-            new_revision: i64::MAX,
-            bytes: 1000,
-            ..Proof::default()
-        });
+        };
+        let (receipt, own) = (
+            note.receipt_for_pod(),
+            format!("{} {} ", note.request.key, proof.revision),
+        );
+        self.require(
+            receipt.is_none_or(|it| it.starts_with(&own)),
+            "a receipt is for the state that was confirmed",
+        );
+        self.require(
+            receipt.is_none_or(|it| it.contains(COMPARED)) || !proof.warnings.is_empty(),
+            "slow work is left for the fence only after a warning",
+        );
     }
 
     /// Returns whether the old members are given up, so that the rules which protect them have ended.

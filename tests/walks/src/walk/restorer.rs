@@ -71,6 +71,7 @@ impl Walk<'_> {
                 (0..=model.spec.replicas / 2).for_each(|ordinal| model.freeze(ordinal));
             }
             (43..46, _) if model.observe().restore.copy.is_some() => model.lose_status(),
+            (46..50, _) => model.restart_backup_pod(),
             (50..80, _) if model.restore_phase() == Some(Phase::Proving) => {
                 make_scarce(model, choice, rng.u32(..=model.spec.replicas));
             }

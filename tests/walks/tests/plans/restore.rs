@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use raftery_plan::restore::Phase;
 use raftery_plan::{Notes, Obstacle};
 use raftery_walks::{Flaw, GIB, Model, Power};
@@ -52,6 +54,97 @@ fn a_restore_survives_a_lost_status_at_each_step() {
         forgetful.notes = Notes::default();
         assert_serves(&mut forgetful, 1);
         assert_eq!(model.turn().stalled, None);
+    }
+}
+
+/// Returns for how many seconds clients cannot write until the restore is done.
+fn lockout(model: &mut Model) -> i64 {
+    let (began, writes) = (model.now, model.restores.acknowledged);
+    run_to(model, Phase::Done);
+    model.now.duration_since(began).as_secs() - (model.restores.acknowledged - writes)
+}
+
+#[test]
+fn only_an_old_pod_reads_all_data_behind_the_fence() {
+    for (is_old, passes) in [(false, 0), (true, 2)] {
+        let [small, large] = [0, 100].map(|seconds| {
+            let mut model = Model::founded(3);
+            model.restores.has_old_members = is_old;
+            model.restores.time_for_data = Duration::from_secs(seconds);
+            model.ask_for_restore("id=1");
+            lockout(&mut model)
+        });
+        assert_eq!(large - small, passes * 100);
+    }
+}
+
+#[test]
+fn no_incident_before_the_erasure_prolongs_the_lockout() {
+    let mut proven = Model::founded(3);
+    proven.restores.time_for_data = Duration::from_secs(100);
+    proven.ask_for_restore("id=1,dry-run");
+    run_to(&mut proven, Phase::Proven);
+    let confirmed = |mut model: Model| {
+        model.ask_for_restore("id=1");
+        model
+    };
+    let usual = lockout(&mut confirmed(proven.clone()));
+    for phase in [Phase::Fencing, Phase::Storing] {
+        let mut model = confirmed(proven.clone());
+        run_to(&mut model, phase);
+        model.restart_backup_pod();
+        model.notes = Notes::default();
+        assert!(lockout(&mut model) <= usual, "{phase:?}");
+    }
+    proven.restart_backup_pod();
+    proven.pass(1);
+    let mut model = confirmed(proven);
+    run_to(&mut model, Phase::Proving);
+    assert_eq!(lockout(&mut model), usual);
+}
+
+#[test]
+fn the_newest_receipt_is_noted_only_with_a_phase() {
+    let mut model = Model::founded(3);
+    model.ask_for_restore("id=1,dry-run");
+    run_to(&mut model, Phase::Proven);
+    let note = model.notes.restore.clone();
+    model.run(50);
+    assert_eq!(model.notes.restore, note);
+    model.ask_for_restore("id=1");
+    run_to(&mut model, Phase::Storing);
+    let (note, last) = (model.notes.restore.unwrap(), model.restores.acknowledged);
+    assert!(
+        note.receipt_for_pod()
+            .unwrap()
+            .ends_with(&format!("compared {last}"))
+    );
+}
+
+#[test]
+fn only_a_lasting_error_skips_the_early_comparison() {
+    for (seconds, warnings) in [(20, 0), (40, 1)] {
+        let mut model = Model::founded(3);
+        model.restores.is_read_only = true;
+        model.ask_for_restore("dry-run");
+        model.run(seconds);
+        model.restores.is_read_only = false;
+        run_to(&mut model, Phase::Proven);
+        let proof = model.notes.restore.unwrap().proof.unwrap();
+        assert_eq!(proof.warnings.len(), warnings);
+    }
+}
+
+#[test]
+fn the_new_cluster_awaits_only_members_that_were_running() {
+    for (fails_in, is_awaited) in [(Phase::Proving, false), (Phase::Replacing, true)] {
+        let mut model = Model::founded(3);
+        model.machines.truncate(3);
+        model.ask_for_restore("id=1");
+        run_to(&mut model, fails_in);
+        model.set_power(2, Power::Down);
+        run_to(&mut model, Phase::Restoring);
+        assert_eq!(lockout(&mut model) > 20, is_awaited);
     }
 }
 
