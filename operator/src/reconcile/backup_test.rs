@@ -211,7 +211,8 @@ async fn a_restore_in_place_overrules_the_bootstrap() {
 
 #[tokio::test]
 async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
-    let mut orders = Vec::new();
+    let (mut orders, mut model) = (Vec::new(), Model::founded(3));
+    model.ask_for_restore("id=1");
     for (phase, url) in [
         ("Fencing", URL),
         ("Storing", URL),
@@ -222,8 +223,9 @@ async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
         let note = &mut patch["status"]["operator"]["restore"];
         note["order"] = json!({"id": Timestamp::now(), "storesLastWrite": phase == "Storing"});
         note["receipt"] = json!("text");
+        note["request"] = json!(model.spec.restore);
         world.api.patch(DEMO, &patch);
-        run(&mut world, &Model::founded(3), None).await;
+        run(&mut world, &model, None).await;
         let order = variable(&world, "RAFTERY_BACKUP_ORDER");
         orders.push(serde_json::from_str::<Value>(order.as_str().unwrap()).unwrap());
     }

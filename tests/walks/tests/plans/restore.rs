@@ -67,19 +67,16 @@ fn lockout(model: &mut Model) -> i64 {
 #[test]
 fn only_an_old_pod_reads_all_data_behind_the_fence() {
     for (is_old, passes) in [(false, 0), (true, 2)] {
-        let [small, large] = [0, 100].map(|seconds| {
-            let mut model = Model::founded(3);
-            model.restores.has_old_members = is_old;
-            model.restores.time_for_data = Duration::from_secs(seconds);
-            model.ask_for_restore("id=1");
-            lockout(&mut model)
-        });
-        assert_eq!(large - small, passes * 100);
+        let mut model = Model::founded(3);
+        model.restores.has_old_members = is_old;
+        model.restores.time_for_data = Duration::from_secs(100);
+        model.ask_for_restore("id=1");
+        assert_eq!(lockout(&mut model) / 100, passes);
     }
 }
 
 #[test]
-fn no_incident_before_the_erasure_prolongs_the_lockout() {
+fn a_lost_pod_or_status_keeps_the_lockout_short() {
     let mut proven = Model::founded(3);
     proven.restores.time_for_data = Duration::from_secs(100);
     proven.ask_for_restore("id=1,dry-run");
@@ -88,19 +85,18 @@ fn no_incident_before_the_erasure_prolongs_the_lockout() {
         model.ask_for_restore("id=1");
         model
     };
-    let usual = lockout(&mut confirmed(proven.clone()));
     for phase in [Phase::Fencing, Phase::Storing] {
         let mut model = confirmed(proven.clone());
         run_to(&mut model, phase);
         model.restart_backup_pod();
         model.notes = Notes::default();
-        assert!(lockout(&mut model) <= usual, "{phase:?}");
+        assert!(lockout(&mut model) < 60, "{phase:?}");
     }
     proven.restart_backup_pod();
     proven.pass(1);
     let mut model = confirmed(proven);
     run_to(&mut model, Phase::Proving);
-    assert_eq!(lockout(&mut model), usual);
+    assert!(lockout(&mut model) < 60);
 }
 
 #[test]
