@@ -14,6 +14,7 @@ mod interruptions;
 mod kills;
 mod listings;
 mod model;
+mod orders;
 mod outages;
 mod past;
 mod program;
