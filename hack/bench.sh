@@ -1,9 +1,11 @@
 #!/bin/bash
-# Compares Raftery and etcd on this machine and writes docs/reference/benchmarks.md. Builds both
-# first; Raftery as for a release (hack/optimized-node.sh), or with OPTIMIZED=0 as for the tests, which is far quicker.
-# Arguments are passed to raftery-bench, for example:
+# Compares Raftery and etcd on this machine. Builds both first; Raftery as for a release (hack/optimized-node.sh), or with
+# OPTIMIZED=0 as for the tests, which is far quicker. Without arguments, it runs `publish`, which generates the published
+# pages. Arguments are passed to raftery-bench, for example:
 #
 #   hack/bench.sh --help
+#   hack/bench.sh measure --case paced,snapshot
+#   OPTIMIZED=0 hack/bench.sh publish --rehearse /tmp/rehearsal
 #   hack/bench.sh headline --parts plain --only put,get
 #   hack/bench.sh starts --baseline "$(hack/released-node.sh c1f489c)"
 #   hack/bench.sh cloud --case far-zones,cold-data
@@ -15,7 +17,7 @@
 #   hack/bench.sh console                                                      # the times of its pages, in Chromium
 #   hack/bench.sh faults --case leader-killed --times 3
 #   hack/bench.sh faults --case bad-member --members 3 --rounds 1
-#   hack/bench.sh compare --only put --rounds 5 --update-docs docs/reference   # renews one workload on the page
+#   hack/bench.sh compare --only put --rounds 5
 #   hack/bench.sh report                                                       # the pages, from the stored results
 set -euo pipefail
 # shellcheck source=hack/lib.sh
@@ -28,30 +30,42 @@ trap stop_step EXIT
 # contains CoreDNS and etcdctl, it would need more memory.
 etcd_alone() {
   cd hack/tools
-  CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
+  CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
 }
 
 # The daily build doesn't optimise the load generator and the command line.
 programs() {
-  local optimized
-  hack/build.sh raftery-node slowfs
-  optimized=$(PROFILE=release hack/build.sh raftery raftery-bench)
-  cp --remove-destination "$optimized"/{raftery,raftery-bench} "$RAFTERY_BIN_DIR"
+  local optimized name names=(raftery-bench slowfs)
+  if [[ $1 =~ ^(publish|measure|cloud|backup|console)$ ]]; then names+=(raftery); fi
+  optimized=$(PROFILE=release hack/build.sh "${names[@]}")
+  for name in "${names[@]}"; do cp --remove-destination "$optimized/$name" "$RAFTERY_BIN_DIR"; done
 }
 
+# Without the commit in the binary, a run can resume after a commit that changes no measured code.
 go_load() {
-  CGO_ENABLED=0 go -C bench/load build -trimpath -o "$RAFTERY_BIN_DIR/raftery-load" .
+  CGO_ENABLED=0 go -C bench/load build -buildvcs=false -trimpath -o "$RAFTERY_BIN_DIR/raftery-load" .
 }
 
-if [ "${1:-}" = report ]; then
+head=
+[ $# -gt 0 ] || set -- publish
+if [ "$1" = report ]; then
   step "building the load generator" hack/build.sh raftery-bench
   trap - EXIT
   exec "$RAFTERY_BIN_DIR/raftery-bench" "$@"
 fi
+# raftery-bench checks these conditions too, but only after the long builds.
+if [[ $1 = publish && $* != *--rehearse* && $* != *--help* ]]; then
+  [[ ${OPTIMIZED:-1} != 0 && ${PGO:-1} != 0 && -z ${RUSTFLAGS:-} ]] ||
+    die "only the shipped build is published; unset OPTIMIZED, PGO and RUSTFLAGS, or use 'hack/bench.sh measure'"
+  changes=$(git status --porcelain -- ':!README.md' ':!docs/reference' ':!bench/pages/reasons.json')
+  [ -z "$changes" ] || die "the checkout has uncommitted changes; commit them first:"$'\n'"$changes"
+  ((EUID == 0)) || die "the published run needs root for its throttled volume; most cases of 'hack/bench.sh measure' do not"
+  head=$(git rev-parse --short=8 HEAD)
+fi
 prepare_host
 step "building Go programs" hack/tools/build.sh
 step "building etcd" etcd_alone
-step "building Raftery and the load generator" programs
+step "building the benchmark and its tools" programs "$1"
 step "building the load generator in Go" go_load
 build="build of the tests"
 # The console's benchmark runs the programs of the tests.
@@ -60,6 +74,13 @@ if [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
   RAFTERY_BENCH_NODE=$(hack/optimized-node.sh)
   export RAFTERY_BENCH_NODE
   build="profile-guided build"
+else
+  step "building the node" hack/build.sh raftery-node
+fi
+if [ -n "$head" ]; then
+  RAFTERY_BENCH_CLI=$(PROFILE=release hack/build.sh --static raftery)/raftery
+  export RAFTERY_BENCH_CLI
+  set -- "$@" --commit "$head"
 fi
 trap - EXIT
 # Use a directory on the disk. If the directory for temporary files is in memory, a sync costs
@@ -69,12 +90,7 @@ mkdir -p "$TMPDIR"
 bench=$RAFTERY_BIN_DIR/raftery-bench
 commit="$(git describe --always --dirty --exclude '*' 2> /dev/null || echo "an unknown commit") ($build)"
 case $* in
-  '')
-    "$bench" headline --playground-node "$RAFTERY_BIN_DIR/raftery-node" --write-docs docs/reference --commit "$commit"
-    "$bench" cloud --write-docs docs/reference --commit "$commit"
-    exec "$bench" compare --growth --rounds 5 --seconds 2 --warm-up 1 --keys 10000 --write-docs docs/reference --commit "$commit"
-    ;;
   console) exec tests/console/run.sh bench ;;
-  faults* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
+  faults* | measure* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
   *) exec "$bench" "$@" ;;
 esac

@@ -65,4 +65,6 @@ if [ "$(cat "$home/inputs" 2> /dev/null)" != "$inputs" ]; then
   fi
   say "$inputs" > "$home/inputs"
 fi
+# `make bench` publishes only the node with this checksum.
+if ((PGO)); then sha256sum < "$home/raftery-node" > "$home/raftery-node.shipped"; fi
 say "$home/raftery-node"

@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -93,21 +91,8 @@ func (c *costRun) cpuWhenIdle(pause time.Duration) (time.Duration, error) {
 	return now, err
 }
 
-// cpu reads the members' CPU clocks, because the ticks in /proc are too coarse for a single request.
-func (c *costRun) cpu() (sum time.Duration, err error) {
-	for text := range strings.SplitSeq(c.settings.pids, ",") {
-		var clock unix.Timespec
-		pid, err := strconv.Atoi(text)
-		if err == nil {
-			// This is the ID that clock_getcpuclockid(3) returns on Linux.
-			err = unix.ClockGettime(int32(^pid<<3|2), &clock)
-		}
-		if err != nil {
-			return 0, fmt.Errorf("process %q doesn't run; check -pids: %w", text, err)
-		}
-		sum += time.Duration(clock.Nano())
-	}
-	return sum, nil
+func (c *costRun) cpu() (time.Duration, error) {
+	return cpuTime(strings.Split(c.settings.pids, ","))
 }
 
 // write executes count operations in transactions of perTxn.

@@ -16,7 +16,6 @@ const (
 	// Each API server has one client, and watches pods and events with previous values.
 	apiServers      = 3
 	namespaces      = 10
-	podCount        = 10_000
 	objectBytesMin  = 1 << 10
 	objectBytesMax  = 8 << 10
 	writers         = 64
@@ -47,7 +46,7 @@ type apiLoad struct {
 func kubernetes(r *run) error {
 	l := &apiLoad{
 		run:            r,
-		revisions:      make([]atomic.Int64, podCount),
+		revisions:      make([]atomic.Int64, max(r.podCount/namespaces, 1)*namespaces),
 		namespaces:     namespaces,
 		compactSeconds: compactEverySeconds,
 		objectBytes:    func() int { return objectBytesMin + rand.IntN(objectBytesMax-objectBytesMin+1) },

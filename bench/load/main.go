@@ -25,7 +25,7 @@ type settings struct {
 	endpoints, workload, pids                    string
 	callers, connections, keys, valueBytes, rate int
 	apiURL, apiToken, apiCAFile                  string
-	greedyPuts, updates                          int
+	greedyPuts, updates, podCount                int
 	warmUp, measured                             time.Duration
 	tls                                          transport.TLSInfo
 }
@@ -46,6 +46,7 @@ var workloads = map[string]workload{
 	"fill":                  fill,
 	"paced-put":             paced(put),
 	"paced-get":             paced(get),
+	"paced-keep-alive":      pacedKeepAlive,
 	"paced-put-and-compact": paced(putAndCompact),
 	"large-fill":            largeFill,
 	"large-kubernetes":      largeKubernetes,
@@ -63,6 +64,7 @@ func main() {
 	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value, except in kubernetes")
 	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes, quiet, balanced and paced-*")
 	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
+	flag.IntVar(&s.podCount, "pods", 10_000, "objects in kubernetes")
 	flag.IntVar(&s.updates, "updates", 1, "updates for each key in large-fill")
 	flag.StringVar(&s.apiURL, "api-url", "", "`URL` of the kube-apiserver in api-server")
 	flag.StringVar(&s.apiToken, "api-token", "", "its bearer token")

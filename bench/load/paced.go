@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	fillPutsMax  = 100
-	fillBytesMax = 1 << 20
+	fillPutsMax      = 100
+	fillBytesMax     = 1 << 20
+	keepAliveStreams = 30
 )
 
 // paced sends requests at random times with the mean rate, whether or not earlier ones have ended.
@@ -33,6 +34,38 @@ func paced(send request) workload {
 		})
 		return nil
 	}
+}
+
+// pacedKeepAlive renews leases on streams that stay open, as the client's KeepAlive does.
+func pacedKeepAlive(r *run) error {
+	type holder struct {
+		stream pb.Lease_LeaseKeepAliveClient
+		lease  int64
+	}
+	free := make(chan holder, keepAliveStreams)
+	for number := range keepAliveStreams {
+		lease, err := r.client(number).Grant(r.ctx, 60)
+		if err != nil {
+			return err
+		}
+		stream, err := pb.NewLeaseClient(r.client(number).ActiveConnection()).LeaseKeepAlive(r.ctx)
+		if err != nil {
+			return err
+		}
+		free <- holder{stream, int64(lease.ID)}
+	}
+	return paced(func(*run, int) (*pb.ResponseHeader, error) {
+		h := <-free
+		defer func() { free <- h }()
+		if err := h.stream.Send(&pb.LeaseKeepAliveRequest{ID: h.lease}); err != nil {
+			return nil, err
+		}
+		answer, err := h.stream.Recv()
+		if err == nil && answer.TTL <= 0 {
+			err = fmt.Errorf("lease %x has expired", h.lease)
+		}
+		return answer.GetHeader(), err
+	})(r)
 }
 
 // sleepUntil is more precise than Go's timers, which round to milliseconds.
@@ -59,8 +92,11 @@ func putAndCompact(r *run, client int) (*pb.ResponseHeader, error) {
 // fill writes each key once, in a random order, and measures nothing.
 func fill(r *run) error {
 	var puts []clientv3.Op
+	// Values from the pool would repeat, and a backup would compress them to almost nothing.
+	random, value := rand.NewChaCha8([32]byte{}), make([]byte, r.valueBytes)
 	for done, number := range rand.Perm(r.keys) {
-		puts = append(puts, clientv3.OpPut(keyOf(number), r.value(r.valueBytes)))
+		_, _ = random.Read(value)
+		puts = append(puts, clientv3.OpPut(keyOf(number), string(value)))
 		if len(puts) == fillPutsMax || (len(puts)+1)*r.valueBytes > fillBytesMax || done == r.keys-1 {
 			if _, err := r.client(0).Txn(r.ctx).Then(puts...).Commit(); err != nil {
 				return fmt.Errorf("after %d keys: %w", done+1-len(puts), err)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -25,8 +24,6 @@ const (
 	pauseAfterError = 20 * time.Millisecond
 	// Values are slices of a pool of random bytes, and start below this offset.
 	poolBytes = 64 << 10
-	// The unit of CPU times in /proc, on all architectures that Go supports.
-	clockTick = 10 * time.Millisecond
 )
 
 // A run holds the clients of one workload and what its callers have measured.
@@ -60,6 +57,7 @@ type outcome struct {
 	P50Micros        float64 `json:"p50_us"`
 	P99Micros        float64 `json:"p99_us"`
 	ServerCPUSeconds float64 `json:"server_cpu_seconds"`
+	ServerSwitches   int64   `json:"server_switches"`
 	LoadCPUSeconds   float64 `json:"load_cpu_seconds"`
 	Elections        int     `json:"elections"`
 	Errors           int     `json:"errors"`
@@ -125,13 +123,18 @@ func (r *run) fail(err error) {
 
 // measure waits for the warm-up, the measurement and the last answers.
 func (r *run) measure() (outcome, error) {
-	own := []string{"self"}
+	own := []string{strconv.Itoa(os.Getpid())}
 	time.Sleep(time.Until(r.from))
 	serverBefore, err1 := cpuTime(r.servers)
 	loadBefore, err2 := cpuTime(own)
+	switchesBefore := contextSwitches(r.servers)
 	time.Sleep(time.Until(r.until))
 	serverAfter, err3 := cpuTime(r.servers)
 	loadAfter, err4 := cpuTime(own)
+	var switches int64
+	for thread, count := range contextSwitches(r.servers) {
+		switches += max(count-switchesBefore[thread], 0)
+	}
 	time.AfterFunc(lastAnswersTimeout, r.cancel)
 	r.running.Wait()
 
@@ -144,6 +147,7 @@ func (r *run) measure() (outcome, error) {
 		P50Micros:        quantile(r.latencies, 0.5).Seconds() * 1e6,
 		P99Micros:        quantile(r.latencies, 0.99).Seconds() * 1e6,
 		ServerCPUSeconds: (serverAfter - serverBefore).Seconds(),
+		ServerSwitches:   switches,
 		LoadCPUSeconds:   (loadAfter - loadBefore).Seconds(),
 		Elections:        max(len(r.terms)-1, 0),
 		Errors:           r.errors,
@@ -158,25 +162,4 @@ func quantile(sorted []time.Duration, share float64) time.Duration {
 		return 0
 	}
 	return sorted[int(math.Ceil(share*float64(len(sorted))))-1]
-}
-
-// cpuTime returns the user and system time of these processes.
-func cpuTime(pids []string) (time.Duration, error) {
-	var sum time.Duration
-	for _, pid := range pids {
-		stat, err := os.ReadFile("/proc/" + pid + "/stat")
-		if err != nil {
-			return 0, fmt.Errorf("process %s doesn't run; check -pids: %w", pid, err)
-		}
-		// The name in parentheses may contain anything. utime and stime are the 12th and 13th field behind it.
-		text := string(stat)
-		for _, field := range strings.Fields(text[strings.LastIndexByte(text, ')')+1:])[11:13] {
-			ticks, err := strconv.ParseInt(field, 10, 64)
-			if err != nil {
-				return 0, fmt.Errorf("/proc/%s/stat has an unexpected format: %w", pid, err)
-			}
-			sum += time.Duration(ticks) * clockTick
-		}
-	}
-	return sum, nil
 }

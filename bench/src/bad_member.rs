@@ -90,31 +90,6 @@ impl BadMemberCase {
             false => 256,
         }
     }
-
-    pub(crate) fn title(self) -> String {
-        let role = if self.is_of_leader() {
-            "Leader"
-        } else {
-            "Follower"
-        };
-        match self.ailment() {
-            Ailment::SlowDisk { sync_ms } => format!("{role}'s sync +{sync_ms} ms"),
-            Ailment::Delay { one_way_ms } => format!("{role}'s links +{one_way_ms} ms each way"),
-            Ailment::Bandwidth { kib_per_second } => {
-                let written = CALL_RATE / 2 * self.value_bytes() / 1024;
-                format!("{role} has {kib_per_second} KiB/s, clients write {written}")
-            }
-            Ailment::Stops {
-                stopped_ms,
-                period_ms,
-            } => {
-                format!("{role} runs {} of {period_ms} ms", period_ms - stopped_ms)
-            }
-            Ailment::Flaps { cut_ms, period_ms } => {
-                format!("{role} cut off {cut_ms} of {period_ms} ms")
-            }
-        }
-    }
 }
 
 /// A cell of the table. Each is measured on a new cluster.

@@ -16,7 +16,7 @@ pub(crate) enum CaseChoice {
 }
 
 impl CaseChoice {
-    /// Returns the chosen cases of both kinds. No choice stands for all that the page shows.
+    /// Returns the chosen cases of both kinds. No choice stands for all but `follower-slow`.
     pub(crate) fn resolve(chosen: &[Self]) -> (Vec<FaultCase>, Vec<BadMemberCase>) {
         let mut faults = FaultCase::value_variants().to_vec();
         faults.retain(|case| match chosen {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::case::{Case, Sizes};
 use crate::case_choice::CaseChoice;
 use crate::contender::Contender;
 use crate::cost_case::CostCase;
@@ -16,7 +17,7 @@ use crate::workload::Workload;
 ///
 /// The program starts and stops all servers itself. They listen on ports of 127.0.0.1, and their
 /// data directories are removed afterwards. `make bench` builds the required programs and runs
-/// `headline` and `compare`.
+/// `publish`.
 #[derive(Parser, Debug)]
 #[command(version, max_term_width = 100)]
 pub struct Cli {
@@ -26,6 +27,18 @@ pub struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
+    /// Measure all published cases in one run, and generate the pages and the README's figures
+    #[command(after_help = "\
+Run this through `make bench`, as root on a quiet machine with FUSE, loop devices and cgroup v1. The
+measurements are planned for 50 minutes. Each finished trial is saved, and the same command resumes
+as long as the binaries are the same.")]
+    Publish(PublishArgs),
+    /// Measure single cases, with etcd and the physical limit in the same run
+    #[command(after_help = "\
+Examples:
+  raftery-bench measure --case paced,kubernetes --baseline old/raftery-node
+  raftery-bench measure --case backup-restore --megabytes 1000")]
+    Measure(MeasureArgs),
     /// Compare Raftery and etcd under the load of Go's client, with servers and load on separate cores
     #[command(after_help = "\
 Examples:
@@ -42,7 +55,7 @@ Examples:
     /// Measure the start of a single member, and its memory afterwards, with more and more keys
     Starts(StartsArgs),
     /// Compare both systems across zones, on volumes with a budget, and with more data than memory
-    Cloud(CloudArgs),
+    Cloud(MeasureArgs),
     /// Compare them in more workloads, with a leaner client that shares the cores with the servers
     #[command(after_help = "\
 Examples:
@@ -84,7 +97,7 @@ Examples:
   raftery-bench faults --systems raftery --case jitter --minutes 1
   raftery-bench faults --case greedy-large --rounds 1   quiet clients beside a greedy writer
   raftery-bench faults --case bad-member --rounds 1     Go's client while one member stays bad
-  raftery-bench faults --times 100 --write-docs docs/reference   all cases: many hours
+  raftery-bench faults --times 100                           all cases: many hours
 
 Traffic between members passes through proxies, and data directories are on a FUSE file system, so
 /dev/fuse and the permission to mount are required. Each case starts a new cluster of each system.
@@ -96,9 +109,9 @@ members. In the cases of bad-member, Go's client knows all members, Raftery runs
 --shed-clients=hold, and each run has a new cluster, under a load that no option changes. The exit
 code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't be measured.")]
     Faults(FaultsArgs),
-    /// Write benchmarks.md, faults.md and their plots again from the stored results; measures nothing
+    /// Write benchmarks.md, faults.md, their plots and the README's figures from the stored run; measures nothing
     Report {
-        /// Directory that holds benchmarks/*.json and faults/results.json
+        /// Directory that holds benchmarks/run.json, two levels below the README
         #[arg(value_name = "DIR", default_value = "docs/reference")]
         directory: PathBuf,
     },
@@ -188,72 +201,75 @@ pub(crate) struct HeadlineArgs {
     /// Path of the raftery-node of `make run`, whose puts and gets are also measured
     #[arg(long, value_name = "PATH")]
     pub(crate) playground_node: Option<PathBuf>,
-    /// Write benchmarks.md to this directory
+    /// Store the results in DIR/measurements
     #[arg(long, value_name = "DIR", conflicts_with_all = ["parts", "only", "threads", "callers"])]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Commit and kind of the measured build, shown in the written page
+    /// Commit and kind of the measured build, which is stored with the results
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct CloudArgs {
+pub(crate) struct MeasureArgs {
     #[command(flatten)]
     pub(crate) paths: ProgramPaths,
-    /// Path of another raftery-node, such as a release, that is also measured
+    /// Path of raftery [default: $RAFTERY_BIN_DIR/raftery]
+    #[arg(long, value_name = "PATH", env = "RAFTERY_BENCH_CLI")]
+    pub(crate) raftery: Option<PathBuf>,
+    /// Path of another raftery-node, such as a release, that is also measured. Its restores use the
+    /// raftery in the same directory, if there is one
     #[arg(long, value_name = "PATH")]
     pub(crate) baseline: Option<PathBuf>,
     /// Leave etcd out
     #[arg(long)]
     pub(crate) without_etcd: bool,
-    /// All but those with zones and api-server need root and cgroup v1
-    #[arg(
-        long,
-        value_delimiter = ',',
-        default_value = "near-zones,far-zones,small-volume,cold-data,large-values"
-    )]
-    pub(crate) case: Vec<CloudCase>,
-    /// Number of runs of each case
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
-    pub(crate) rounds: u32,
-    /// Size of the values in cold-data, large-data and large-copies
-    #[arg(long, value_name = "N", default_value_t = 3000, value_parser = clap::value_parser!(u64).range(1..=300_000))]
-    pub(crate) megabytes: u64,
-    /// The member's memory in these cases, with its page cache
-    #[arg(long, value_name = "N", default_value_t = 2048, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
-    pub(crate) memory_mib: u64,
-    /// Duration of the load in large-data
-    #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    pub(crate) minutes: u64,
-    /// Number of pods in api-server
-    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=300_000))]
-    pub(crate) pods: u64,
-    /// Add or replace these cases in this directory's benchmarks.md
-    #[arg(long, value_name = "DIR", conflicts_with = "baseline")]
+    /// Cases to run. Those that need root also need cgroup v1 [default of `cloud`: near-zones to large-values]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) case: Vec<Case>,
+    /// Number of rounds [default: 3; 1 for backup-restore and million-keys; 5 in `cloud`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) rounds: Option<u32>,
+    #[command(flatten)]
+    pub(crate) sizes: Sizes,
+    /// Store the results in DIR/measurements
+    #[arg(long, value_name = "DIR")]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Commit and kind of the measured build, shown in the written page
+    /// Commit and kind of the measured build, which is stored with the results
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
-pub(crate) enum CloudCase {
-    /// Round trips of 1.5 ms, syncs of 1 ms, 500 calls a second
-    NearZones,
-    /// The same with round trips of 4 ms
-    FarZones,
-    /// 1,000 puts a second on volumes with 500 operations a second
-    SmallVolume,
-    /// A start after a reboot, and puts beside gets of values that aren't in memory
-    ColdData,
-    /// 20 MB a second of random 100 kB values, with compactions
-    LargeValues,
-    /// Kubernetes' load on objects of 20 kB and as much history, far beyond memory
-    LargeData,
-    /// A hash, a snapshot, a backup, a restore, a new member and a compaction of such data; only Raftery
-    LargeCopies,
-    /// A real kube-apiserver with 5,000 Nodes
-    ApiServer,
+#[derive(Args, Debug)]
+pub(crate) struct PublishArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of raftery [default: $RAFTERY_BIN_DIR/raftery]
+    #[arg(long, value_name = "PATH", env = "RAFTERY_BENCH_CLI")]
+    pub(crate) raftery: Option<PathBuf>,
+    /// The commit from which the binaries were built
+    #[arg(long, value_name = "HASH", required_unless_present = "rehearse")]
+    pub(crate) commit: Option<String>,
+    /// Run one round with tiny sizes and times, and write into this directory. A rehearsal accepts any
+    /// build, uncommitted changes and a busy machine
+    #[arg(long, value_name = "DIR")]
+    pub(crate) rehearse: Option<PathBuf>,
+    /// Discard the saved trials of these cases, for example after a change to their code
+    #[arg(
+        long,
+        value_name = "CASES",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    pub(crate) again: Vec<Case>,
+    /// The machine is busy if other processes use more than this share of one core [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=20))]
+    pub(crate) foreign_percent_max: Option<u8>,
+    /// The machine is busy if its steal time is higher. The page states the highest values [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=20))]
+    pub(crate) steal_percent_max: Option<u8>,
+    /// Stop if the machine stays busy for this long
+    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = parse_seconds)]
+    pub(crate) quiet_timeout: Duration,
 }
 
 #[derive(Args, Debug)]
@@ -298,13 +314,13 @@ pub(crate) struct CompareArgs {
     /// One round of 2 s per workload with 10,000 keys: a smoke test, not for publishing
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Write the section on scaling of benchmarks.md to this directory
+    /// Store the results in DIR/measurements
     #[arg(long, value_name = "DIR", requires = "growth", conflicts_with_all = ["only", "quick", "tls"])]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Replace the workloads of --only in this directory's benchmarks.md, and keep its other figures
+    /// Replace the workloads of --only in DIR/measurements, and keep the other figures
     #[arg(long, value_name = "DIR", requires = "only", conflicts_with_all = ["write_docs", "growth", "quick", "tls"])]
     pub(crate) update_docs: Option<PathBuf>,
-    /// Commit and kind of the measured build, shown in the written page
+    /// Commit and kind of the measured build, which is stored with the results
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }
@@ -445,7 +461,7 @@ pub(crate) struct FaultsArgs {
     /// Sizes of the clusters in the cases of bad-member
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,5", value_parser = clap::value_parser!(u8).range(3..=9))]
     pub(crate) members: Vec<u8>,
-    /// Number of clusters that run at the same time in the cases of bad-member; the page states it
+    /// Number of clusters that run at the same time in the cases of bad-member
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=72))]
     pub(crate) at_once: u8,
     /// Keep the members' logs, the ledger and all calls of the cases of bad-member in this directory
@@ -477,11 +493,11 @@ pub(crate) struct FaultsArgs {
     /// Size of each value in bytes
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(8..=1_000_000))]
     pub(crate) value_bytes: u32,
-    /// Write faults.md and faults/*.svg to this directory after each case; results of other cases
+    /// Store results and plots in DIR/measurements after each case; results of other cases
     /// are kept
     #[arg(long, value_name = "DIR")]
     pub(crate) write_docs: Option<PathBuf>,
-    /// Commit and kind of the measured build, shown in the written page
+    /// Commit and kind of the measured build, which is stored with the results
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,
 }

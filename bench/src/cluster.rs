@@ -120,7 +120,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    async fn prepare(settings: ClusterSettings<'_>) -> Result<Self> {
+    /// Chooses the directories, ports and flags of the members, and starts none.
+    pub(crate) async fn prepare(settings: ClusterSettings<'_>) -> Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix(&format!("bench-{}-", settings.system))
             .tempdir_in(settings.parent)

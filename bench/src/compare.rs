@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::certificates::Certificates;
 use crate::cli::CompareArgs;
@@ -23,7 +23,7 @@ const QUICK_SECONDS: Duration = Duration::from_secs(2);
 const QUICK_WARM_UP: Duration = Duration::from_millis(500);
 const QUICK_KEYS: u32 = 10_000;
 
-/// Runs all workloads and prints the tables. Also measures growth and writes the documentation if
+/// Runs all workloads and prints the tables. Also measures growth and stores the results if
 /// requested.
 pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
     if args.quick {
@@ -32,7 +32,11 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         args.size.warm_up = QUICK_WARM_UP;
         args.size.keys = QUICK_KEYS;
     }
-    let stored = args.update_docs.as_deref().map(report::results_file);
+    let stored = args
+        .update_docs
+        .as_deref()
+        .map(|directory| report::measurement_file(directory, "compare"));
+    let stored = stored.filter(|file| file.exists());
     let stored: Option<ComparisonResults> = stored.as_deref().map(results::read).transpose()?;
     let mut programs = Programs::new(args.paths.clone())?;
     let mut cluster = format!("{} members", args.members);
@@ -110,9 +114,7 @@ pub(crate) async fn compare(mut args: CompareArgs) -> Result<ExitCode> {
         results = stored;
     }
     if let Some(directory) = args.write_docs.as_ref().or(args.update_docs.as_ref()) {
-        report::write_docs(&results, directory)
-            .with_context(|| format!("cannot write to {}", directory.display()))?;
-        println!("wrote {}", directory.join("benchmarks.md").display());
+        report::store_measurement(&results, directory, "compare")?;
     }
     Ok(ExitCode::SUCCESS)
 }

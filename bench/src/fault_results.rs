@@ -1,4 +1,4 @@
-//! Results of the fault cases, as stored in `results.json`.
+//! Results of the fault cases, as stored in `faults.json`.
 
 use crate::contender::Contender;
 use std::path::Path;
@@ -254,7 +254,7 @@ impl CaseResult {
     }
 }
 
-/// Results of all cases, as shown in `faults.md`.
+/// Results of all cases.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FaultResults {
     /// Description of the machine.

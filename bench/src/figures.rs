@@ -113,15 +113,10 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Returns Raftery's value divided by etcd's, for each round. Comparing within a round cancels
-    /// out what slowed the machine during that round.
-    pub(crate) fn ratio(&self) -> Option<Spread> {
-        let pairs = self.raftery.iter().zip(&self.etcd);
-        let ratios: Vec<f64> = pairs
-            .filter(|(_, etcd)| **etcd > 0.0)
-            .map(|(raftery, etcd)| raftery / etcd)
-            .collect();
-        Spread::of(&ratios)
+    /// Returns Raftery's median divided by etcd's.
+    pub(crate) fn ratio(&self) -> Option<f64> {
+        let ratio = Spread::of(&self.raftery)?.median / Spread::of(&self.etcd)?.median;
+        ratio.is_finite().then_some(ratio)
     }
 
     /// Formats the cells of this row: Raftery, etcd, ratio.
@@ -133,7 +128,7 @@ impl Row {
         [
             show(Spread::of(&self.raftery), &unit),
             show(Spread::of(&self.etcd), &unit),
-            show(self.ratio(), &|ratio| {
+            self.ratio().map_or("–".to_owned(), |ratio| {
                 format!("{}x", format_three_digits(ratio))
             }),
         ]
@@ -262,14 +257,13 @@ mod tests {
     }
 
     #[test]
-    fn the_ratio_compares_within_a_round() {
+    fn the_ratio_divides_the_medians() {
         let ratio = row(
             FigureKind::PerSecond,
             &[30.0, 20.0, 60.0],
-            &[10.0, 10.0, 15.0],
+            &[15.0, 10.0, 10.0],
         );
-        let ratio = ratio.ratio().unwrap();
-        assert_eq!((ratio.min, ratio.median, ratio.max), (2.0, 3.0, 4.0));
+        assert_eq!(ratio.ratio(), Some(3.0));
         assert_eq!(row(FigureKind::PerSecond, &[1.0], &[0.0]).ratio(), None);
         assert_eq!(row(FigureKind::PerSecond, &[1.0], &[]).ratio(), None);
     }
@@ -291,7 +285,7 @@ mod tests {
     #[test]
     fn a_row_shows_medians_with_their_spread() {
         let cells = row(FigureKind::PerSecond, &[3000.0, 2000.0, 2500.0], &[1000.0]).cells();
-        assert_eq!(cells, ["2,500 (2,000–3,000)", "1,000", "3.00x"]);
+        assert_eq!(cells, ["2,500 (2,000–3,000)", "1,000", "2.50x"]);
         assert_eq!(
             row(FigureKind::P50, &[900.0], &[]).cells(),
             ["900 µs", "–", "–"]

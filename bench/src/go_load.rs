@@ -38,6 +38,7 @@ pub(crate) struct Outcome {
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
     server_cpu_seconds: f64,
+    server_switches: u64,
     load_cpu_seconds: f64,
     elections: u64,
     errors: u64,
@@ -109,6 +110,11 @@ impl Outcome {
 
     pub(crate) fn server_micros(&self) -> f64 {
         self.server_cpu_seconds * 1e6 / self.operations as f64
+    }
+
+    /// Returns the context switches of all servers for one operation.
+    pub(crate) fn switches(&self) -> f64 {
+        self.server_switches as f64 / self.operations as f64
     }
 
     pub(crate) fn load_micros(&self) -> f64 {

@@ -1,6 +1,6 @@
 //! `headline`: both systems under the load of Go's client, with servers and load on separate cores.
 
-mod idle;
+pub(crate) mod idle;
 mod steps;
 
 use std::process::{Command, ExitCode};
@@ -137,9 +137,7 @@ pub(crate) async fn headline(args: HeadlineArgs) -> Result<ExitCode> {
         println!("\n{}", report::format_for_terminal(table));
     }
     if let Some(directory) = &args.write_docs {
-        report::write_headline(&results, directory)
-            .with_context(|| format!("cannot write to {}", directory.display()))?;
-        println!("wrote {}", directory.join("benchmarks.md").display());
+        report::store_measurement(&results, directory, "headline")?;
     }
     Ok(ExitCode::SUCCESS)
 }

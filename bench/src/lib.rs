@@ -1,5 +1,6 @@
 //! Benchmarks of Raftery and etcd on one machine: throughput and latency ([`headline`], [`compare`]), and
-//! recovery from faults under load ([`faults`]).
+//! recovery from faults under load ([`faults`]). [`publish`] generates the published pages from the
+//! cases of [`case`], and [`measure`] runs single ones.
 //!
 //! Both systems get the same load. That of the headline comes from Go's client ([`go_load`]). Elsewhere it is
 //! callers in a closed loop ([`load`]) that speak etcd's API over
@@ -9,10 +10,11 @@
 mod backup;
 mod bad_member;
 mod build_cost;
+mod case;
 mod case_choice;
+mod cases;
 mod certificates;
 mod cli;
-mod cloud;
 mod cluster;
 mod compare;
 mod contender;
@@ -33,8 +35,13 @@ mod keys;
 mod load;
 mod login_cost;
 mod machine;
+mod measure;
+mod noise;
 mod programs;
 mod progress;
+mod publish;
+mod readings;
+mod record;
 mod report;
 mod results;
 mod runner;
@@ -62,7 +69,9 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Floor { address } => floor::serve(address).await,
         Command::Train(paths) => train::train(paths).await,
         Command::Starts(args) => starts::starts(args).await,
-        Command::Cloud(args) => cloud::cloud(args).await,
+        Command::Cloud(args) => measure::cloud(args).await,
+        Command::Measure(args) => measure::measure(args).await,
+        Command::Publish(args) => publish::publish(args).await,
         Command::Compare(args) => compare::compare(args).await,
         Command::Load(args) => run_load(args).await,
         Command::Steady(args) => steady::steady(args).await,

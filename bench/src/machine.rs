@@ -16,7 +16,7 @@ const MEASURED_SYNCS: usize = 200;
 const SYNC_BYTES: usize = 4096;
 
 /// Properties of the machine that influence the results.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Machine {
     pub(crate) processor: String,
     pub(crate) cores: usize,

@@ -1,4 +1,4 @@
-//! The results of `headline`, `cloud` and `compare`, as written to `benchmarks/`.
+//! The results of `headline` and `compare`, and the files that store results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -40,39 +40,6 @@ impl Stamp {
     }
 }
 
-/// One case of `cloud`.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct CloudResult {
-    pub(crate) name: String,
-    /// It has the sizes, so each size of a case is stored.
-    pub(crate) title: String,
-    #[serde(flatten)]
-    pub(crate) stamp: Stamp,
-    pub(crate) systems: Vec<String>,
-    pub(crate) rows: Vec<CloudRow>,
-    pub(crate) problems: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct CloudRow {
-    pub(crate) title: String,
-    /// For each system, the values of its runs.
-    pub(crate) values: Vec<Vec<f64>>,
-}
-
-impl CloudResult {
-    /// Each run has the same figures in the same order, but may lack the last ones.
-    pub(crate) fn add(&mut self, system: usize, figures: Vec<(String, f64)>) {
-        for (row, (title, value)) in figures.into_iter().enumerate() {
-            if row == self.rows.len() {
-                let values = vec![Vec::new(); self.systems.len()];
-                self.rows.push(CloudRow { title, values });
-            }
-            self.rows[row].values[system].push(value);
-        }
-    }
-}
-
 /// The subject of the table `steps` that is no step.
 pub(crate) const WHOLE_MEMBER: &str = "the whole member";
 
@@ -99,10 +66,21 @@ impl HeadlineResults {
     }
 }
 
-/// Reads stored results of either kind.
+/// Reads a JSON file.
 pub(crate) fn read<T: DeserializeOwned>(file: &Path) -> Result<T> {
     let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
-    read().with_context(|| format!("cannot read {}, which `make bench` writes", file.display()))
+    read().with_context(|| format!("cannot read {}", file.display()))
+}
+
+/// Replaces a JSON file in one step, so that an interruption leaves the old one.
+pub(crate) fn write(results: &impl Serialize, file: &Path) -> Result<()> {
+    let write = || {
+        let new = file.with_extension("new");
+        file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::write(&new, serde_json::to_string_pretty(results)? + "\n")?;
+        std::fs::rename(new, file)
+    };
+    write().with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Results and settings of a comparison.

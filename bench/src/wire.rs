@@ -196,6 +196,15 @@ impl Connection {
         Ok(stream)
     }
 
+    /// Reads a snapshot as a stream of parts.
+    pub(crate) async fn snapshot(&mut self) -> Result<MessageStream> {
+        let mut url = self.paths.put.clone().into_parts();
+        url.path_and_query = Some("/etcdserverpb.Maintenance/Snapshot".parse()?);
+        let mut stream = self.open_stream(url.try_into()?).await?;
+        stream.sending.send_data(encode_frame(&()), true)?;
+        Ok(stream)
+    }
+
     /// Opens a stream that renews leases, and renews the first one.
     pub(crate) async fn keep_alive(
         &mut self,

@@ -3,7 +3,7 @@
 //! - [`trial`] runs a fault case on one cluster, repeatedly. [`crate::fault_case`] lists the cases.
 //! - [`wave`] runs the cases of [`crate::bad_member`], on several clusters at once.
 //! - [`clients`] put keys. [`readers`] detect stale reads. [`watch`] observes the leader.
-//! - [`crate::fault_results`] stores the figures in `results.json` and formats them for tables.
+//! - [`crate::fault_results`] stores the figures in `faults.json` and formats them for tables.
 
 mod ailments;
 mod calls;
@@ -11,7 +11,7 @@ mod clients;
 pub(crate) mod leader_polls;
 mod observed_leaders;
 mod readers;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod trial;
 mod wave;
 
@@ -29,7 +29,10 @@ use crate::cli::FaultsArgs;
 use crate::cluster::System;
 use crate::contender::Contender;
 use crate::fault_case::{FaultCase, MeasurementKind};
-use crate::fault_results::{CaseResult, ContenderResult, FaultResults, QUIET_RATE};
+use crate::fault_results::{
+    ADAPTATION_TIME, CaseResult, ContenderResult, FaultResults, QUIET_RATE,
+    THROUGHPUT_MEASURED_TIME,
+};
 use crate::machine::{Machine, today};
 use crate::programs::Programs;
 use crate::progress::Progress;
@@ -51,7 +54,7 @@ struct FaultSuite {
     versions: Vec<String>,
     commit: Option<String>,
     machine: String,
-    /// The directory of the page, if it is to be written.
+    /// The directory that receives the results and plots.
     docs: Option<PathBuf>,
 }
 
@@ -82,6 +85,8 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
             rounds: args.rounds,
             stability_time: Duration::from_secs(u64::from(args.minutes) * 60),
             quiet_time: args.seconds,
+            adaptation_time: ADAPTATION_TIME,
+            throughput_time: THROUGHPUT_MEASURED_TIME,
             settle_time: args.settle,
             per_second: args.rate,
             callers: args.callers,
@@ -108,7 +113,7 @@ pub(crate) async fn faults(args: FaultsArgs) -> Result<ExitCode> {
             .outcomes
             .iter()
             .all(|outcome| outcome.notes.is_empty());
-        suite.publish(|results| results.put(result))?;
+        suite.store(|results| results.put(result))?;
     }
     if !bad_members.is_empty() {
         is_good &= suite.run_bad_members(&bad_members, &args).await?;
@@ -227,23 +232,20 @@ impl FaultSuite {
                 println!("{}", report::bad_member::format_for_terminal(&result));
                 measured.push(result);
             }
-            self.publish(|results| measured.into_iter().for_each(|one| results.put_cell(one)))?;
+            self.store(|results| measured.into_iter().for_each(|one| results.put_cell(one)))?;
         }
         Ok(is_good)
     }
 
-    fn publish(&self, add: impl FnOnce(&mut FaultResults)) -> Result<()> {
+    fn store(&self, add: impl FnOnce(&mut FaultResults)) -> Result<()> {
         let Some(directory) = &self.docs else {
             return Ok(());
         };
-        let written = report::faults::update_docs(directory, |results| {
+        let written = report::faults::update_stored(directory, |results| {
             results.machine.clone_from(&self.machine);
             add(results);
         });
-        written.with_context(|| format!("cannot write to {}", directory.display()))?;
-        let page = directory.join("faults.md");
-        self.progress.print(&format!("wrote {}", page.display()));
-        Ok(())
+        written.with_context(|| format!("cannot write to {}", directory.display()))
     }
 
     fn describe_load(&self, measure: MeasurementKind) -> String {

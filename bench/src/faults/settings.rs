@@ -22,6 +22,10 @@ pub(crate) struct FaultSettings {
     pub(crate) stability_time: Duration,
     /// Measured time in cases that measure quiet clients.
     pub(crate) quiet_time: Duration,
+    /// In cases that measure throughput: the time from the fault until puts count.
+    pub(crate) adaptation_time: Duration,
+    /// In those cases: the measured time before the fault, and again during it.
+    pub(crate) throughput_time: Duration,
     /// Time for which a healthy cluster runs undisturbed before a fault. `None` means the
     /// contender's default.
     pub(crate) settle_time: Option<Duration>,

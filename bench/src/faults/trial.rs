@@ -2,9 +2,7 @@
 
 mod quiet_clients;
 
-use crate::fault_results::{
-    ADAPTATION_TIME, FAULT_DURATION_MAX, FAULT_DURATION_MIN, THROUGHPUT_MEASURED_TIME,
-};
+use crate::fault_results::{FAULT_DURATION_MAX, FAULT_DURATION_MIN};
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
@@ -205,22 +203,20 @@ impl<'a> Trial<'a> {
     /// Measures the rate of puts before and under the fault.
     async fn measure_throughput(&mut self, outcome: &mut ContenderResult) -> Result<String> {
         self.run_undisturbed().await?;
-        tokio::time::sleep(THROUGHPUT_MEASURED_TIME).await;
+        let measured = self.settings.throughput_time;
+        tokio::time::sleep(measured).await;
         // The leader may have changed during the measurement.
         let (leader, id) = self.wait_until_healthy().await?;
         let changes = self.count_leader_changes().await?;
         let fault = self.inject_fault(leader)?;
-        tokio::time::sleep(ADAPTATION_TIME + THROUGHPUT_MEASURED_TIME).await;
+        tokio::time::sleep(self.settings.adaptation_time + measured).await;
         let end = self.now();
         let (healthy, faulty) = {
             let record = self.clients.history();
-            let healthy = record.rate(fault - THROUGHPUT_MEASURED_TIME, fault);
-            (healthy, record.rate(end - THROUGHPUT_MEASURED_TIME, end))
+            let healthy = record.rate(fault - measured, fault);
+            (healthy, record.rate(end - measured, end))
         };
-        let latencies = self.median_latencies(
-            fault - THROUGHPUT_MEASURED_TIME..fault,
-            end - THROUGHPUT_MEASURED_TIME..end,
-        );
+        let latencies = self.median_latencies(fault - measured..fault, end - measured..end);
         let changes = self.count_leader_changes().await? - changes;
         let other = self.time_until_other_leader(id, fault, end);
         let share = faulty / healthy.max(f64::MIN_POSITIVE);
@@ -239,7 +235,7 @@ impl<'a> Trial<'a> {
         self.save_timeline(
             Some(share),
             fault,
-            THROUGHPUT_MEASURED_TIME,
+            measured,
             healed,
             THROUGHPUT_TIMELINE_INTERVAL,
         )
@@ -374,7 +370,7 @@ impl<'a> Trial<'a> {
         tokio::time::sleep(self.settings.settle_time(self.contender)).await;
         let settle = self.wait_until_healthy().await?;
         let now = self.now();
-        let before = now.saturating_sub(TIMELINE_BEFORE_FAULT.max(THROUGHPUT_MEASURED_TIME));
+        let before = now.saturating_sub(TIMELINE_BEFORE_FAULT.max(self.settings.throughput_time));
         self.clients.history().forget_before(before);
         Ok(settle)
     }

@@ -15,63 +15,80 @@ use tokio::time::sleep;
 use super::MEMBERS;
 use crate::cluster::System;
 use crate::figures::{FigureKind, Table};
+use crate::programs::Programs;
 use crate::runner::Runner;
 use crate::wire::Connection;
 
 const TTL_S: i64 = 60;
 /// As Go's client, a third of the time to live.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(20);
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(20);
 const RENEWALS: u32 = 3;
 /// A new cluster prepares its files and publishes its members.
-const SETTLE_TIME: Duration = Duration::from_secs(8);
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(8);
 
 pub(super) async fn measure(runner: &Runner, table: &mut Table) -> Result<()> {
-    let directory = runner.programs.directory();
     let measured = RENEWAL_INTERVAL * RENEWALS;
     for system in [System::Raftery, System::Etcd] {
         runner
             .progress
             .print(&format!("{system} is idle for {measured:?}"));
-        let cluster = runner.programs.start(system, MEMBERS, &[], None).await?;
-        let mut connection = Connection::open(&cluster.endpoints()[0], None).await?;
-        let id = connection
-            .grant(&LeaseGrantRequest { ttl: TTL_S, id: 0 })
-            .await?
-            .id;
-        sleep(SETTLE_TIME).await;
-        rustix::fs::sync();
-        let (disk, cpu) = (
-            DiskCounters::of(directory)?,
-            procfs::cpu_time(&cluster.process_ids())?,
-        );
-        for _ in 0..RENEWALS {
-            let mut stream = connection.keep_alive(&LeaseKeepAliveRequest { id }).await?;
-            let renewed = stream.next::<LeaseKeepAliveResponse>().await?;
-            ensure!(
-                renewed.is_some_and(|it| it.ttl > 0),
-                "the lease of {system} has expired"
-            );
-            sleep(RENEWAL_INTERVAL).await;
-        }
-        let (after, cpu) = (
-            DiskCounters::of(directory)?,
-            procfs::cpu_time(&cluster.process_ids())? - cpu,
-        );
-        let each_second = |amount: f64| amount / measured.as_secs_f64() / MEMBERS as f64;
-        let figures = [
-            (
-                FigureKind::SyncsPerSecond,
-                each_second((after.flushes - disk.flushes) as f64),
-            ),
-            (
-                FigureKind::BytesPerDay,
-                each_second((after.bytes - disk.bytes) as f64) * 86_400.0,
-            ),
-            (FigureKind::CoreShare, each_second(cpu.as_secs_f64())),
-        ];
+        let figures = observe(
+            &runner.programs,
+            system,
+            [SETTLE_TIME, RENEWAL_INTERVAL],
+            RENEWALS,
+        )
+        .await?;
         runner.record(table, ("one lease of a minute", system, 1), &figures, []);
     }
     Ok(())
+}
+
+/// Returns the syncs per second, the bytes per day and the share of a core of one member.
+pub(crate) async fn observe(
+    programs: &Programs,
+    system: System,
+    [settle_time, interval]: [Duration; 2],
+    renewals: u32,
+) -> Result<[(FigureKind, f64); 3]> {
+    let (directory, measured) = (programs.directory(), interval * renewals);
+    let cluster = programs.start(system, MEMBERS, &[], None).await?;
+    let mut connection = Connection::open(&cluster.endpoints()[0], None).await?;
+    let id = connection
+        .grant(&LeaseGrantRequest { ttl: TTL_S, id: 0 })
+        .await?
+        .id;
+    sleep(settle_time).await;
+    rustix::fs::sync();
+    let (disk, cpu) = (
+        DiskCounters::of(directory)?,
+        procfs::cpu_time(&cluster.process_ids())?,
+    );
+    for _ in 0..renewals {
+        let mut stream = connection.keep_alive(&LeaseKeepAliveRequest { id }).await?;
+        let renewed = stream.next::<LeaseKeepAliveResponse>().await?;
+        ensure!(
+            renewed.is_some_and(|it| it.ttl > 0),
+            "the lease of {system} has expired"
+        );
+        sleep(interval).await;
+    }
+    let (after, cpu) = (
+        DiskCounters::of(directory)?,
+        procfs::cpu_time(&cluster.process_ids())? - cpu,
+    );
+    let each_second = |amount: f64| amount / measured.as_secs_f64() / MEMBERS as f64;
+    Ok([
+        (
+            FigureKind::SyncsPerSecond,
+            each_second((after.flushes - disk.flushes) as f64),
+        ),
+        (
+            FigureKind::BytesPerDay,
+            each_second((after.bytes - disk.bytes) as f64) * 86_400.0,
+        ),
+        (FigureKind::CoreShare, each_second(cpu.as_secs_f64())),
+    ])
 }
 
 /// What a block device has done since the machine started.

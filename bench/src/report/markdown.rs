@@ -1,4 +1,4 @@
-//! The parts that both pages are made of. Each ends with a line break.
+//! Markdown tables.
 
 /// Formats a table whose first `text_columns` are aligned left, and the others right.
 pub(super) fn table(
@@ -12,13 +12,4 @@ pub(super) fn table(
         text += &format!("| {} |\n", row.join(" | "));
     }
     text
-}
-
-/// Formats a section with what went wrong during the measurements, if anything did.
-pub(super) fn problems(problems: impl Iterator<Item = String>) -> String {
-    let list: String = problems.map(|problem| format!("- {problem}\n")).collect();
-    match list.is_empty() {
-        true => list,
-        false => format!("\n## Problems\n\n{list}"),
-    }
 }

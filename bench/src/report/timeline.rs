@@ -2,11 +2,14 @@
 
 use std::path::Path;
 
+use anyhow::anyhow;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
 use crate::cluster::System;
-use crate::fault_results::{CaseResult, ContenderResult};
+use crate::contender::Contender;
+use crate::fault_case::FaultCase;
+use crate::fault_results::PutRateTimeline;
 use crate::figures::format_with_thousands;
 
 const PLOT_WIDTH: u32 = 760;
@@ -22,35 +25,42 @@ const PENALTY_COLOR: RGBColor = RGBColor(0xe6, 0x7e, 0x00);
 const AXIS_HEADROOM: f64 = 1.25;
 
 type DrawError = DrawingAreaErrorKind<std::io::Error>;
+type Line<'a> = (Contender, &'a PutRateTimeline);
 
-/// Draws the timelines of a case.
-pub(super) fn draw(file: &Path, result: &CaseResult) -> Result<(), DrawError> {
-    let outcomes: Vec<&ContenderResult> = result.outcomes.iter().collect();
+/// Writes the plot of a case into `directory`, unless the timelines are empty.
+pub(super) fn write(directory: &Path, case: FaultCase, lines: &[Line<'_>]) -> anyhow::Result<()> {
+    if lines.iter().all(|it| it.1.rates.is_empty()) {
+        return Ok(());
+    }
+    let file = directory.join(case.plot_file());
+    draw(&file, case, lines).map_err(|error| anyhow!("cannot draw {}: {error}", file.display()))
+}
+
+fn draw(file: &Path, case: FaultCase, outcomes: &[Line<'_>]) -> Result<(), DrawError> {
     let height = CAPTION_HEIGHT + TIMELINE_HEIGHT * outcomes.len() as u32;
     let area: DrawingArea<SVGBackend, Shift> =
         SVGBackend::new(file, (PLOT_WIDTH, height)).into_drawing_area();
     area.fill(&WHITE)?;
-    let area = area.titled(result.case.title(), ("sans-serif", 18))?;
+    let area = area.titled(case.title(), ("sans-serif", 18))?;
     // All timelines have the same axes, so that they can be compared.
-    let ends = outcomes.iter().map(|outcome| &outcome.timeline);
+    let ends = outcomes.iter().map(|outcome| outcome.1);
     let from = ends.clone().map(|line| line.from).fold(0.0, f64::min);
     let to = ends.map(|line| line.from + line.width * line.rates.len() as f64);
     let to = to.fold(from + 1.0, f64::max);
-    let rates = outcomes.iter().flat_map(|outcome| &outcome.timeline.rates);
+    let rates = outcomes.iter().flat_map(|outcome| &outcome.1.rates);
     let highest = rates.copied().fold(1.0, f64::max) * AXIS_HEADROOM;
     for (part, outcome) in area.split_evenly((outcomes.len(), 1)).iter().zip(outcomes) {
-        draw_timeline(part, outcome, from..to, highest)?;
+        draw_timeline(part, *outcome, from..to, highest)?;
     }
     area.present()
 }
 
 fn draw_timeline(
     area: &DrawingArea<SVGBackend, Shift>,
-    outcome: &ContenderResult,
+    (contender, timeline): Line<'_>,
     times: std::ops::Range<f64>,
     highest: f64,
 ) -> Result<(), DrawError> {
-    let timeline = &outcome.timeline;
     let mut chart = ChartBuilder::on(area)
         .margin(8)
         .margin_right(16)
@@ -66,7 +76,7 @@ fn draw_timeline(
         .x_label_formatter(&|second| format!("{second:.0} s"))
         .y_label_formatter(&|rate| format_with_thousands(rate.round() as u64))
         .draw()?;
-    let color = color_of(outcome.contender.system());
+    let color = color_of(contender.system());
     let bars = timeline.rates.iter().enumerate().map(|(index, rate)| {
         let left = timeline.from + index as f64 * timeline.width;
         let corners = [(left, 0.0), (left + timeline.width, *rate)];
@@ -96,7 +106,11 @@ fn draw_timeline(
             )
     });
     chart.draw_series(marks)?;
-    let title = outcome.contender.title();
+    let title = match contender {
+        Contender::Raftery => "Raftery",
+        Contender::Etcd => "etcd",
+        Contender::EtcdTuned => "Tuned etcd",
+    };
     let style = ("sans-serif", 14).into_font().color(&color);
     chart.draw_series([Text::new(title, (times.start, highest * 0.99), style)])?;
     Ok(())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use rustix::fs::{Advice, fadvise, major, minor};
 
-const BYTES_PER_SECOND: u64 = 125_000_000;
+pub(super) const BYTES_PER_SECOND: u64 = 125_000_000;
 
 /// A cgroup with one process. When dropped, it lets the process go and is removed.
 pub(super) struct Limit {
@@ -42,14 +42,9 @@ impl Limit {
     }
 
     fn new(controller: &str, process: u32) -> Result<Self> {
-        let groups = fs::read_to_string("/proc/self/cgroup")?;
-        let (_, own) = (groups.lines())
-            .find_map(|line| line.split_once(&format!(":{controller}:")))
-            .with_context(|| format!("this case needs the controller {controller} of cgroup v1"))?;
-        let group = format!("/sys/fs/cgroup/{controller}{own}/raftery-bench-{process}");
+        let group = own_group(controller)?.join(format!("raftery-bench-{process}"));
         fs::create_dir(&group)
-            .with_context(|| format!("cannot create {group}; run this as root"))?;
-        let group = PathBuf::from(group);
+            .with_context(|| format!("cannot create {}; run this as root", group.display()))?;
         let limit = Self { group, process };
         limit.set("cgroup.procs", &process.to_string())?;
         Ok(limit)
@@ -70,6 +65,15 @@ impl Drop for Limit {
             eprintln!("cannot remove {}: {error}", self.group.display());
         }
     }
+}
+
+/// Returns the directory of this process's cgroup.
+pub(super) fn own_group(controller: &str) -> Result<PathBuf> {
+    let groups = fs::read_to_string("/proc/self/cgroup")?;
+    let (_, own) = (groups.lines())
+        .find_map(|line| line.split_once(&format!(":{controller}:")))
+        .with_context(|| format!("this case needs the controller {controller} of cgroup v1"))?;
+    Ok(format!("/sys/fs/cgroup/{controller}{own}").into())
 }
 
 /// Drops all files below `path` from the page cache, as a reboot does.

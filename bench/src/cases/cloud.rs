@@ -8,6 +8,7 @@ use raftery_rig::slowfs::Fault;
 
 use super::rented::Limit;
 use super::trial::{OPERATIONS_PER_SECOND, SETTLE_TIME, Trial};
+use crate::readings::Unit;
 
 const SYNC_MS: u32 = 1;
 
@@ -38,8 +39,9 @@ impl Trial<'_> {
                     .await?;
                 let limit = round_trip_ms + f64::from(sync_ms);
                 self.note(
-                    &format!("{call} at {role}, ms (limit {limit})"),
+                    &format!("{call} at {role} (limit {limit} ms)"),
                     outcome.p50_us / 1e3,
+                    Unit::Millis,
                 );
             }
         }
@@ -80,13 +82,17 @@ impl Trial<'_> {
             ("of them written", "Write"),
             ("of them discards of deleted files", "Discard"),
         ] {
-            self.note(title, volume.moved_bytes(way)? / (60.0 * 20e6));
+            self.note(
+                title,
+                volume.moved_bytes(way)? / (60.0 * 20e6),
+                Unit::Number,
+            );
         }
         Ok(())
     }
 
     pub(super) async fn cold_data(&mut self) -> Result<()> {
-        let megabytes = self.args.megabytes;
+        let megabytes = self.megabytes;
         // In etcd, a value of 4 kB takes two pages.
         self.ensure_room(if self.system.is_raftery() { 110 } else { 220 })?;
         let mut cluster = self.start(1, None).await?;
@@ -94,10 +100,11 @@ impl Trial<'_> {
         let all = format!("-keys={} -value-bytes=4000", megabytes * 250);
         self.load(url, "fill", &all).await?;
         let (seconds, [volume, _memory]) = self.reboot(&mut cluster).await?;
-        self.note("cold start, s", seconds);
+        self.note("cold start", seconds, Unit::Seconds);
         self.note(
-            "read for it, % of the values",
+            "share of the values read for it",
             volume.moved_bytes("Read")? / 1e4 / megabytes as f64,
+            Unit::Percent,
         );
         for (kind, keys) in [("warm", "-keys=100"), ("cold", &all)] {
             let gets = format!("{keys} -callers=32 -measured=4s");
@@ -105,7 +112,11 @@ impl Trial<'_> {
                 self.load(url, "get", &gets),
                 self.load(url, "paced-put", "-keys=1 -rate=100 -measured=4s")
             )?;
-            self.note(&format!("put beside {kind} gets, ms"), puts.p50_us / 1e3);
+            self.note(
+                &format!("put beside {kind} gets"),
+                puts.p50_us / 1e3,
+                Unit::Millis,
+            );
         }
         Ok(())
     }

@@ -1,17 +1,18 @@
 //! One run of one case on one system, and the steps that cases share.
 
-use std::path::Path;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
 use super::rented::{Limit, evict};
-use crate::cli::CloudArgs;
+use crate::case::{Column, Sizes};
 use crate::cluster::{Cluster, ClusterSettings, System};
-use crate::figures::format_three_digits;
 use crate::go_load::{Outcome, execute};
 use crate::programs::Programs;
 use crate::progress::Progress;
+use crate::readings::{Reading, Unit};
 
 pub(super) const OPERATIONS_PER_SECOND: u64 = 3_000;
 /// Work in the background can end in this time.
@@ -20,34 +21,60 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_secs(3);
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(super) struct Trial<'a> {
-    pub(super) programs: &'a Programs,
+    pub(super) programs: Programs,
     pub(super) progress: &'a Progress,
-    pub(super) args: &'a CloudArgs,
+    pub(super) sizes: Sizes,
+    pub(super) megabytes: u64,
+    pub(super) column: Column,
     pub(super) system: System,
-    pub(super) program: &'a Path,
-    /// Less is better for each.
-    pub(super) figures: Vec<(String, f64)>,
+    pub(super) program: PathBuf,
+    /// The command line, unless it is the default one.
+    pub(super) cli: Option<PathBuf>,
+    pub(super) readings: Vec<Reading>,
 }
 
 impl Trial<'_> {
-    pub(super) fn note(&mut self, title: &str, value: f64) {
-        (self.progress).print(&format!("  {title}: {}", format_three_digits(value)));
-        self.figures.push((title.to_owned(), value));
+    pub(super) fn note(&mut self, name: &str, value: f64, unit: Unit) {
+        self.progress
+            .print(&format!("  {name}: {}", unit.show(value)));
+        self.readings.push(Reading {
+            name: name.to_owned(),
+            value,
+            unit,
+        });
+    }
+
+    /// Shortens a pause in a smoke test.
+    pub(super) fn pause(&self, full: Duration) -> Duration {
+        full / if self.sizes.is_quick { 10 } else { 1 }
+    }
+
+    /// Lowers a number of keys in a smoke test.
+    pub(super) fn keys(&self, full: u64) -> u64 {
+        full / if self.sizes.is_quick { 100 } else { 1 }
     }
 
     pub(super) fn note_latency(&mut self, calls: &str, outcome: &Outcome) {
-        self.note(&format!("p50 of {calls}, ms"), outcome.p50_us / 1e3);
-        self.note(&format!("p99 of {calls}, ms"), outcome.p99_us / 1e3);
+        self.note(
+            &format!("p50 of {calls}"),
+            outcome.p50_us / 1e3,
+            Unit::Millis,
+        );
+        self.note(
+            &format!("p99 of {calls}"),
+            outcome.p99_us / 1e3,
+            Unit::Millis,
+        );
     }
 
     /// Fails unless the disk has room for so many percent of `--megabytes`.
     pub(super) fn ensure_room(&self, percent: u64) -> Result<()> {
         let space = rustix::fs::statvfs(self.programs.directory())?;
         let free = space.f_bavail * space.f_frsize / 1_000_000;
-        let needed = 2_000 + self.args.megabytes * percent / 100;
+        let needed = 2_000 + self.megabytes * percent / 100;
         ensure!(
             needed <= free,
-            "{needed} MB of disk are needed, but {free} are free; lower --megabytes"
+            "{needed} MB of disk are needed, but {free} are free; free some, or lower --megabytes"
         );
         Ok(())
     }
@@ -55,28 +82,44 @@ impl Trial<'_> {
     pub(super) fn quota_flag(&self) -> String {
         format!(
             "--quota-backend-bytes={}",
-            (self.args.megabytes * 3 + 8_000) << 20
+            (self.megabytes * 3 + 8_000) << 20
         )
+    }
+
+    pub(super) fn settings(&self, members: usize) -> ClusterSettings<'_> {
+        ClusterSettings {
+            system: self.system,
+            program: &self.program,
+            members,
+            parent: self.programs.directory(),
+            arguments: &[],
+            slowfs: None,
+            has_proxies: false,
+            certificates: self.programs.certificates.as_ref(),
+        }
     }
 
     pub(super) async fn start(&self, members: usize, slowfs: Option<&Path>) -> Result<Cluster> {
         let settings = ClusterSettings {
-            system: self.system,
-            program: self.program,
-            members,
-            parent: self.programs.directory(),
             arguments: &[&self.quota_flag()],
             slowfs,
             has_proxies: slowfs.is_some(),
-            certificates: None,
+            ..self.settings(members)
         };
         Cluster::start(settings).await
+    }
+
+    /// Writes each key once, and lets the background work end.
+    pub(super) async fn fill(&self, url: &str, size: &str) -> Result<()> {
+        self.load(url, "fill", size).await?;
+        tokio::time::sleep(self.pause(SETTLE_TIME)).await;
+        Ok(())
     }
 
     /// Returns the volume and the memory that a process now has.
     pub(super) fn rent(&self, id: u32) -> Result<[Limit; 2]> {
         let volume = Limit::volume(id, self.programs.directory(), OPERATIONS_PER_SECOND)?;
-        Ok([volume, Limit::memory(id, self.args.memory_mib << 20)?])
+        Ok([volume, Limit::memory(id, self.sizes.memory_mib << 20)?])
     }
 
     /// Starts the only member again as after a reboot, on a rented machine. Returns the seconds until it serves.
@@ -110,4 +153,25 @@ impl Trial<'_> {
         }
         Ok(outcome)
     }
+}
+
+pub(super) async fn wait_until_listening(urls: &[String]) -> Result<()> {
+    let began = Instant::now();
+    for url in urls {
+        while let Err(error) = std::net::TcpStream::connect(url.trim_start_matches("http://")) {
+            ensure!(
+                began.elapsed() < Duration::from_secs(60),
+                "no server listens at {url}: {error}"
+            );
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+    Ok(())
+}
+
+/// Reads a file once, which also loads it into the page cache.
+pub(super) fn read_through(path: &Path) -> Result<()> {
+    let mut file = BufReader::with_capacity(1 << 18, std::fs::File::open(path)?);
+    std::io::copy(&mut file, &mut std::io::sink())?;
+    Ok(())
 }

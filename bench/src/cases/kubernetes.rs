@@ -10,6 +10,7 @@ use raftery_rig::process::Process;
 
 use super::trial::Trial;
 use crate::programs::tool;
+use crate::readings::Unit;
 use crate::wire::Connection;
 
 const POD_BYTES: u64 = 20_000;
@@ -22,7 +23,7 @@ impl Trial<'_> {
     pub(super) fn large_pods(&self) -> String {
         format!(
             "-keys={} -value-bytes={POD_BYTES}",
-            self.args.megabytes * 500_000 / POD_BYTES
+            self.megabytes * 500_000 / POD_BYTES
         )
     }
 
@@ -37,8 +38,8 @@ impl Trial<'_> {
         )
         .await?;
         let (seconds, _limits) = self.reboot(&mut cluster).await?;
-        self.note("cold start, s", seconds);
-        let (minutes, id) = (self.args.minutes, cluster.process_ids()[0]);
+        self.note("cold start", seconds, Unit::Seconds);
+        let (minutes, id) = (self.sizes.minutes, cluster.process_ids()[0]);
         let options = format!("{pods} -rate=300 -connections=3 -measured={minutes}m -pids={id}");
         let watch_sizes = async {
             let mut peaks = [(0.0_f64, 0.0_f64); 3];
@@ -57,13 +58,18 @@ impl Trial<'_> {
         let (outcome, peaks) =
             tokio::try_join!(self.load(url, "large-kubernetes", &options), watch_sizes)?;
         self.note_latency("calls", &outcome);
-        self.note("CPU time of a call, µs", outcome.server_micros());
+        self.note("CPU time of a call", outcome.server_micros(), Unit::Micros);
         for (third, (files, memory)) in ["first", "second", "last"].iter().zip(peaks) {
             self.note(
-                &format!("peak of the files in the {third} third, GB"),
+                &format!("peak of the files in the {third} third"),
                 files,
+                Unit::Gigabytes,
             );
-            self.note(&format!("peak of memory in the {third} third, MiB"), memory);
+            self.note(
+                &format!("peak of memory in the {third} third"),
+                memory,
+                Unit::Mebibytes,
+            );
         }
         Ok(())
     }
@@ -91,17 +97,23 @@ impl Trial<'_> {
         let options = format!(
             "-api-url={url} -api-token={token} -api-ca-file={} -keys={} -pids={ids} -connections=3 -rate=50 -warm-up=5s -measured=30s",
             ca_file.display(),
-            self.args.pods
+            self.sizes.pods
         );
         let outcome = self.load(&urls.join(","), "api-server", &options).await?;
         self.note(
-            "time between writes, ms (offered 1.70)",
+            "time between writes (offered 1.70 ms)",
             1e3 / outcome.per_second(),
+            Unit::Millis,
         );
-        self.note("members' CPU time for a write, µs", outcome.server_micros());
         self.note(
-            "members' memory, MiB",
+            "members' CPU time for a write",
+            outcome.server_micros(),
+            Unit::Micros,
+        );
+        self.note(
+            "members' memory",
             cluster.resident_bytes()? as f64 / MIB,
+            Unit::Mebibytes,
         );
         self.note_latency("puts beside it", &outcome);
         if self.system.is_raftery() {
@@ -131,9 +143,13 @@ impl Trial<'_> {
             bytes += lz4_flex::block::decompress(&packed, pod.value.len())?.len();
         }
         let (took, count) = (began.elapsed().as_secs_f64(), pods.len() as f64);
-        self.note("a pod, kB", bytes as f64 / 1e3 / count);
-        self.note("the same packed, kB", packed_bytes as f64 / 1e3 / count);
-        self.note("packing and unpacking it, µs", took * 1e6 / count);
+        self.note("a pod", bytes as f64 / 1e3 / count, Unit::Kilobytes);
+        self.note(
+            "the same packed",
+            packed_bytes as f64 / 1e3 / count,
+            Unit::Kilobytes,
+        );
+        self.note("packing and unpacking it", took * 1e6 / count, Unit::Micros);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use raftery_rig::ports::free_port;
@@ -13,8 +13,10 @@ use serde_json::Value;
 
 use super::kubernetes::file_bytes;
 use super::rented::Limit;
-use super::trial::{STEP_TIMEOUT, Trial};
+use super::restores::finish;
+use super::trial::{STEP_TIMEOUT, Trial, wait_until_listening};
 use crate::programs::tool;
+use crate::readings::Unit;
 
 /// A member beside the measured cluster.
 struct Newcomer {
@@ -34,7 +36,7 @@ impl Trial<'_> {
 
         let began = Instant::now();
         let (revision, hash) = hash_at(url, 0).await?;
-        self.note("hash, s", began.elapsed().as_secs_f64());
+        self.note("hash", began.elapsed().as_secs_f64(), Unit::Seconds);
         let is_same = async |copy: &Newcomer| {
             ensure!(
                 hash_at(&copy.url, revision).await?.1 == hash,
@@ -43,29 +45,26 @@ impl Trial<'_> {
             Ok(())
         };
         let save = self.raftery(directory, url, "snapshot save saved.db")?;
-        self.measure("snapshot save", save).await?;
+        self.measure("snapshot save", save, directory).await?;
         fs::remove_file(directory.join("saved.db"))?;
 
         let backup = self.raftery(directory, url, "backup run ./bucket")?;
         let wait = self.raftery(directory, url, "backup wait ./bucket --timeout=1h")?;
-        let (seconds, _) = finish(wait)
+        let began = Instant::now();
+        finish(wait, directory)
             .await
             .with_context(|| backup.last_log_lines())?;
+        let seconds = began.elapsed().as_secs_f64();
         self.note_cost("first backup", seconds, backup.peak_memory_mib()?);
         drop(backup);
         let restored = self.newcomer(&loopback_url(), &["--wait-for-import"])?;
-        let listens = async || {
-            Ok(std::net::TcpStream::connect(
-                &restored.url["http://".len()..],
-            )?)
-        };
-        wait::until("the member listens", Duration::from_secs(60), listens).await?;
+        wait_until_listening(std::slice::from_ref(&restored.url)).await?;
         let restore = self.raftery(
             directory,
             &restored.url,
             "backup restore ./bucket --keep-revision",
         )?;
-        self.measure("restore", restore).await?;
+        self.measure("restore", restore, directory).await?;
         fs::remove_dir_all(directory.join("bucket"))?;
         is_same(&restored).await?;
         drop(restored);
@@ -87,8 +86,9 @@ impl Trial<'_> {
         })
         .await?;
         self.note(
-            "compaction to a quarter of the files, s",
+            "compaction to a quarter of the files",
             began.elapsed().as_secs_f64(),
+            Unit::Seconds,
         );
         Ok(())
     }
@@ -123,7 +123,11 @@ impl Trial<'_> {
             began.elapsed().as_secs_f64(),
             new.process.peak_memory_mib()?,
         );
-        self.note("worst p99 of 2 s of puts meanwhile, ms", p99 / 1e3);
+        self.note(
+            "worst p99 of 2 s of puts meanwhile",
+            p99 / 1e3,
+            Unit::Millis,
+        );
         let list = etcdctl(url, "member list").await?;
         let mut members = list["members"].as_array().into_iter().flatten();
         let id = members.find_map(|it| it["ID"].as_u64().filter(|_| it["name"] == "new"));
@@ -144,7 +148,7 @@ impl Trial<'_> {
             tempfile::tempdir_in(self.programs.directory())?,
             loopback_url(),
         );
-        let mut command = Command::new(std::path::absolute(self.program)?);
+        let mut command = Command::new(&self.program);
         command.args(["--name=new", &self.quota_flag()]).args(flags);
         command.arg("--data-dir").arg(directory.path().join("data"));
         command.args([
@@ -168,9 +172,14 @@ impl Trial<'_> {
         })
     }
 
-    fn raftery(&self, directory: &Path, url: &str, words: &str) -> Result<Process> {
-        let mut command = command(&self.programs.raftery(None)?, url, words);
-        command.current_dir(directory).env("TMPDIR", ".");
+    /// Starts the command line in `directory`, with `scratch` below it for temporary files.
+    pub(super) fn raftery(&self, directory: &Path, url: &str, words: &str) -> Result<Process> {
+        let mut command = command(&self.programs.raftery(self.cli.as_deref())?, url, words);
+        fs::create_dir_all(directory.join("scratch"))?;
+        command
+            .current_dir(directory)
+            .env("TMPDIR", "scratch")
+            .env_remove("RAFTERY_ENDPOINT");
         Process::start(
             words,
             &command,
@@ -178,31 +187,17 @@ impl Trial<'_> {
         )
     }
 
-    async fn measure(&mut self, work: &str, process: Process) -> Result<()> {
-        let (seconds, mib) = finish(process).await?;
-        self.note_cost(work, seconds, mib);
+    async fn measure(&mut self, work: &str, process: Process, directory: &Path) -> Result<()> {
+        let began = Instant::now();
+        let peaks = finish(process, directory).await?;
+        self.note_cost(work, began.elapsed().as_secs_f64(), peaks.mib);
         Ok(())
     }
 
     fn note_cost(&mut self, work: &str, seconds: f64, mib: u64) {
-        self.note(&format!("{work}, s"), seconds);
-        self.note(&format!("{work}: peak memory, MiB"), mib as f64);
+        self.note(work, seconds, Unit::Seconds);
+        self.note(&format!("{work}: peak memory"), mib as f64, Unit::Mebibytes);
     }
-}
-
-/// Returns the seconds that a command has taken, and its peak memory in MiB.
-async fn finish(mut process: Process) -> Result<(f64, u64)> {
-    let (began, mut mib) = (Instant::now(), 0);
-    while process.exit_status()?.is_none() && began.elapsed() < STEP_TIMEOUT {
-        mib = process.peak_memory_mib().unwrap_or(mib);
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    ensure!(
-        process.exit_status()?.is_some_and(|it| it.success()),
-        "{}",
-        process.last_log_lines()
-    );
-    Ok((began.elapsed().as_secs_f64(), mib))
 }
 
 fn loopback_url() -> String {

@@ -1,0 +1,257 @@
+//! `publish`: one run that measures all published figures, and generates the pages.
+
+mod provenance;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+
+use self::provenance::{Binaries, check_checkout, check_shipped};
+use crate::case::{Case, Sizes, TrialId};
+use crate::cases::{Rig, Volume};
+use crate::cli::PublishArgs;
+use crate::cluster::System;
+use crate::noise::{Counters, Noise};
+use crate::programs::{Programs, tool};
+use crate::progress::Progress;
+use crate::readings::Figure;
+use crate::record::Record;
+use crate::report;
+use crate::results::{self, Stamp};
+
+const ATTEMPTS_MAX: u32 = 3;
+const QUIET_TIME: Duration = Duration::from_secs(2);
+const PAGES: &str = "docs/reference";
+
+struct Run {
+    rig: Rig,
+    binaries: Binaries,
+    record: Record,
+    /// The file that receives the record after each trial.
+    saved: PathBuf,
+    noise_max: Noise,
+    quiet_timeout: Duration,
+}
+
+pub(crate) async fn publish(args: PublishArgs) -> Result<ExitCode> {
+    let (checkout, programs) = (Path::new("."), Programs::new(args.paths.clone())?);
+    let commit = args.commit.as_deref().filter(|_| args.rehearse.is_none());
+    report::check_inputs(checkout)?;
+    if let Some(commit) = commit {
+        check_checkout(checkout, commit).await?;
+        check_shipped(&programs.of(System::Raftery)?).await?;
+    }
+    if let Some(directory) = &args.rehearse {
+        copy_inputs(checkout, directory)?;
+    }
+    // A missing permission must not show only after half an hour.
+    drop(Volume::create(programs.directory(), 64).await?);
+    let mut run = Run::open(&args, &programs).await?;
+    run.print_plan();
+    for (case, ..) in Case::PUBLISHED {
+        run.complete(case).await?;
+    }
+    let incomplete = run.record.incomplete_cases();
+    ensure!(
+        incomplete.is_empty(),
+        "nothing was published, because these cases are incomplete: {}. Run the same command again to measure only the missing trials",
+        incomplete.join(", ")
+    );
+    if let Some(commit) = commit {
+        check_checkout(checkout, commit).await?;
+    }
+    let pages = args.rehearse.as_deref().unwrap_or(checkout).join(PAGES);
+    results::write(&run.record, &pages.join(report::RECORD_FILE))?;
+    report::rewrite(&pages)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn copy_inputs(checkout: &Path, directory: &Path) -> Result<()> {
+    ensure!(
+        !directory.join("Cargo.toml").exists(),
+        "a rehearsal would overwrite files of the checkout {}; choose a new directory",
+        directory.display()
+    );
+    fs::create_dir_all(directory.join("bench/pages"))
+        .with_context(|| format!("cannot write to {}", directory.display()))?;
+    for file in ["README.md", report::REASONS_FILE] {
+        if !directory.join(file).exists() {
+            fs::copy(checkout.join(file), directory.join(file))?;
+        }
+    }
+    report::check_inputs(directory)
+}
+
+impl Run {
+    async fn open(args: &PublishArgs, programs: &Programs) -> Result<Self> {
+        let (sizes, rounds, home, percent_max) = match &args.rehearse {
+            Some(directory) => (Sizes::REHEARSAL, 1, directory.as_path(), f64::INFINITY),
+            None => (Sizes::PUBLISHED, 3, programs.directory(), 5.0),
+        };
+        let binaries = Binaries::new([
+            ("raftery-node", programs.of(System::Raftery)?),
+            ("raftery", programs.raftery(args.raftery.as_deref())?),
+            ("raftery-load", programs.go_load(None)?),
+            ("slowfs", programs.slowfs(None)?),
+            ("etcd", programs.of(System::Etcd)?),
+            ("etcdutl", tool("etcdutl")?),
+        ])?;
+        let stamp = Stamp::new(programs, args.commit.clone(), rounds)?;
+        let mut record = Record::new(stamp, binaries.hashes().await?, sizes);
+        let (saved, progress) = (home.join("saved-run.json"), Progress::start());
+        if saved.exists() {
+            let earlier: Record =
+                results::read(&saved).context("cannot resume; delete the file to start again")?;
+            match record.conflict_with(&earlier) {
+                Some(conflict) => {
+                    progress.print(&format!(
+                        "starting again, because {conflict} since the saved run"
+                    ));
+                    fs::rename(&saved, saved.with_extension("old"))?;
+                }
+                None => {
+                    progress.print(&format!(
+                        "resuming; to start again, delete {}",
+                        saved.display()
+                    ));
+                    record = earlier;
+                    record.stamp.commit.clone_from(&args.commit);
+                    record.forget(&args.again);
+                }
+            }
+        }
+        Ok(Self {
+            rig: Rig {
+                paths: args.paths.clone(),
+                raftery: args.raftery.clone(),
+                baseline: None,
+                sizes,
+                progress,
+            },
+            binaries,
+            record,
+            saved,
+            noise_max: Noise {
+                foreign_percent: args.foreign_percent_max.map_or(percent_max, f64::from),
+                steal_percent: args.steal_percent_max.map_or(percent_max, f64::from),
+            },
+            quiet_timeout: args.quiet_timeout,
+        })
+    }
+
+    fn print_plan(&self) {
+        eprintln!("{:<20} trials  seconds at full size", "case");
+        for (case, seconds) in seconds_left(&self.record) {
+            eprintln!(
+                "{:<20} {:>6}  {seconds:>7}",
+                case.name(),
+                self.record.missing(case).len()
+            );
+        }
+    }
+
+    /// Measures the missing trials of a case. If one fails, the case stays incomplete and the run continues.
+    async fn complete(&mut self, case: Case) -> Result<()> {
+        let (name, missing) = (case.name(), self.record.missing(case));
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let seconds: u32 = seconds_left(&self.record).iter().map(|it| it.1).sum();
+        self.rig.progress.print(&format!(
+            "== {name}; about {} min of the plan are left",
+            seconds.div_ceil(60)
+        ));
+        self.wait_until_quiet().await?;
+        match self.rig.prepare(case).await {
+            Ok(source) => {
+                for id in missing {
+                    if !self.measure(id, &source).await? {
+                        break;
+                    }
+                }
+                println!(
+                    "\n{name}\n{}",
+                    report::tables::for_terminal(&Figure::all(&self.record.trials, case))
+                );
+            }
+            Err(error) => self
+                .rig
+                .progress
+                .print(&format!("cannot prepare {name}: {error:#}")),
+        }
+        Ok(())
+    }
+
+    /// Returns whether one of the attempts succeeded on a quiet machine.
+    async fn measure(&mut self, id: TrialId, source: &TempDir) -> Result<bool> {
+        for attempt in 1..=ATTEMPTS_MAX {
+            let counters = Counters::now()?;
+            let outcome = self.rig.run(id, source, &self.record.trials).await;
+            let noise = counters.noise_since()?;
+            self.binaries.check_unchanged()?;
+            self.rig.progress.print(&format!("  {noise}"));
+            let problem = self.record.add(id, outcome, noise, self.noise_max).err();
+            results::write(&self.record, &self.saved)?;
+            let Some(problem) = problem else {
+                return Ok(true);
+            };
+            self.rig.progress.print(&format!(
+                "! {}, attempt {attempt} of {ATTEMPTS_MAX}: {problem:#}",
+                id.label()
+            ));
+            self.wait_until_quiet().await?;
+        }
+        Ok(false)
+    }
+
+    async fn wait_until_quiet(&self) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            let counters = Counters::now()?;
+            tokio::time::sleep(QUIET_TIME).await;
+            let noise = counters.noise_since()?;
+            if !noise.exceeds(self.noise_max) {
+                return Ok(());
+            }
+            ensure!(
+                began.elapsed() < self.quiet_timeout,
+                "nothing was published, because the machine is busy: {noise}. Stop the other work, and run the same command again to resume"
+            );
+            self.rig
+                .progress
+                .print(&format!("waiting for a quiet machine: {noise}"));
+        }
+    }
+}
+
+/// Returns the planned duration of the missing trials of each case.
+fn seconds_left(record: &Record) -> [(Case, u32); Case::PUBLISHED.len()] {
+    Case::PUBLISHED.map(
+        |(case, preparation, round)| match record.missing(case).len() as u32 {
+            0 => (case, 0),
+            trials => (
+                case,
+                QUIET_TIME.as_secs() as u32
+                    + preparation
+                    + round * trials / case.columns().len() as u32,
+            ),
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_fits_into_fifty_minutes() {
+        let mut record = crate::record::tests::complete();
+        record.trials.clear();
+        let seconds: u32 = seconds_left(&record).iter().map(|it| it.1).sum();
+        assert!((1..=50 * 60).contains(&seconds), "{seconds}");
+    }
+}
