@@ -60,9 +60,9 @@ pub(crate) struct LeverArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  raftery upgrade demo -n shop --to 0.10.0
-  raftery upgrade -A -l tier=test --to 0.10.0 --dry-run
-  raftery upgrade -A --to 0.10.0 --max-concurrent 5")]
+  raftery upgrade demo -n shop --to 0.11.0
+  raftery upgrade -A -l tier=test --to 0.11.0 --dry-run
+  raftery upgrade -A --to 0.11.0 --max-concurrent 5")]
 pub(crate) struct UpgradeArgs {
     /// The version that the members should run.
     #[arg(long, alias = "version", value_name = "VERSION", value_parser = version)]
