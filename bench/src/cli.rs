@@ -264,8 +264,9 @@ pub(crate) struct PublishArgs {
     /// The machine is busy if other processes use more than this share of one core [default: 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=20))]
     pub(crate) foreign_percent_max: Option<u8>,
-    /// The machine is busy if its steal time is higher. The page states the highest values [default: 5]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=20))]
+    /// The machine is busy if its steal time exceeds this during a trial, or a quarter of this before a
+    /// case. The page states the highest value [default: 20]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=50))]
     pub(crate) steal_percent_max: Option<u8>,
     /// Stop if the machine stays busy for this long
     #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = parse_seconds)]

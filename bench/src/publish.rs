@@ -25,6 +25,15 @@ use crate::results::{self, Stamp};
 
 const ATTEMPTS_MAX: u32 = 3;
 const QUIET_TIME: Duration = Duration::from_secs(2);
+/// The limits during a trial. A virtual machine's own disk traffic causes steal time, so that limit is generous.
+const NOISE_MAX: Noise = Noise {
+    foreign_percent: 5.0,
+    steal_percent: 20.0,
+};
+const ANY_NOISE: Noise = Noise {
+    foreign_percent: f64::INFINITY,
+    steal_percent: f64::INFINITY,
+};
 const PAGES: &str = "docs/reference";
 
 struct Run {
@@ -88,9 +97,9 @@ fn copy_inputs(checkout: &Path, directory: &Path) -> Result<()> {
 
 impl Run {
     async fn open(args: &PublishArgs, programs: &Programs) -> Result<Self> {
-        let (sizes, rounds, home, percent_max) = match &args.rehearse {
-            Some(directory) => (Sizes::REHEARSAL, 1, directory.as_path(), f64::INFINITY),
-            None => (Sizes::PUBLISHED, 3, programs.directory(), 5.0),
+        let (sizes, rounds, home, usual) = match &args.rehearse {
+            Some(directory) => (Sizes::REHEARSAL, 1, directory.as_path(), ANY_NOISE),
+            None => (Sizes::PUBLISHED, 3, programs.directory(), NOISE_MAX),
         };
         let binaries = Binaries::new([
             ("raftery-node", programs.of(System::Raftery)?),
@@ -136,8 +145,12 @@ impl Run {
             record,
             saved,
             noise_max: Noise {
-                foreign_percent: args.foreign_percent_max.map_or(percent_max, f64::from),
-                steal_percent: args.steal_percent_max.map_or(percent_max, f64::from),
+                foreign_percent: args
+                    .foreign_percent_max
+                    .map_or(usual.foreign_percent, f64::from),
+                steal_percent: args
+                    .steal_percent_max
+                    .map_or(usual.steal_percent, f64::from),
             },
             quiet_timeout: args.quiet_timeout,
         })
@@ -162,7 +175,7 @@ impl Run {
         }
         let seconds: u32 = seconds_left(&self.record).iter().map(|it| it.1).sum();
         self.rig.progress.print(&format!(
-            "== {name}; about {} min of the plan are left",
+            "== {name}; planned time left: {} min",
             seconds.div_ceil(60)
         ));
         self.wait_until_quiet().await?;
@@ -210,11 +223,19 @@ impl Run {
 
     async fn wait_until_quiet(&self) -> Result<()> {
         let began = Instant::now();
+        let limit = Noise {
+            steal_percent: self.noise_max.steal_percent / 4.0,
+            ..self.noise_max
+        };
         loop {
             let counters = Counters::now()?;
-            tokio::time::sleep(QUIET_TIME).await;
+            // An idle machine has no steal time, so the probe keeps a core busy.
+            let until = Instant::now() + QUIET_TIME;
+            while Instant::now() < until {
+                tokio::task::yield_now().await;
+            }
             let noise = counters.noise_since()?;
-            if !noise.exceeds(self.noise_max) {
+            if !noise.exceeds(limit) {
                 return Ok(());
             }
             ensure!(

@@ -20,7 +20,7 @@ const CAPTION_HEIGHT: u32 = 36;
 const FAULT_COLOR: RGBColor = RGBColor(0xb0, 0x12, 0x12);
 const HEALED_COLOR: RGBColor = RGBColor(0x2d, 0x7d, 0x32);
 const LEADER_COLOR: RGBColor = RGBColor(0x30, 0x3f, 0x9f);
-const PENALTY_COLOR: RGBColor = RGBColor(0xe6, 0x7e, 0x00);
+const PENALTY_COLOR: RGBColor = RGBColor(0x22, 0x22, 0x22);
 /// The axis extends beyond the highest value by this factor, to make room for labels.
 const AXIS_HEADROOM: f64 = 1.25;
 
