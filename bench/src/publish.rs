@@ -130,6 +130,7 @@ impl Run {
                     record = earlier;
                     record.stamp.commit.clone_from(&args.commit);
                     record.forget(&args.again);
+                    results::write(&record, &saved)?;
                 }
             }
         }
