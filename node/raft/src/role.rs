@@ -34,6 +34,8 @@ pub(crate) struct Follower {
     pub(crate) announced: LogIndex,
     /// An append arrived and is not answered yet, because its entries are not durable.
     pub(crate) needs_response: bool,
+    /// The highest commit index that an append of this leader has brought.
+    pub(crate) appended_commit: LogIndex,
     /// Reads forwarded to the leader: the ID in the message, and the ID that the caller gave to the
     /// read.
     pub(crate) reads: BTreeMap<ReadId, ReadId>,

@@ -188,10 +188,11 @@ impl WatchTask {
             self.read_history();
             self.shared.set_watched_from(self.watchers.next_revision());
             self.metrics.set(self.watchers.counts());
-            if is_watched {
+            let next = self.watchers.next_revision();
+            if is_watched && next.is_some_and(|next| next <= self.shared.revision()) {
                 // Let the streams send what they have got.
                 tokio::task::yield_now().await;
-            } else if new.is_some() {
+            } else if new.is_some() && !is_watched {
                 let input = tokio::time::timeout(UNWATCHED_PAUSE, self.inputs.recv());
                 if let Ok(Some(input)) = input.await {
                     self.handle(input);

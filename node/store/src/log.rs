@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use raftery_fs::Fs;
@@ -199,6 +199,8 @@ pub(crate) struct RecordReader<F: Fs> {
     /// A copy of the record if it hadn't been flushed yet.
     in_buffer: Option<Vec<u8>>,
     stretch: Option<Arc<Stretch>>,
+    /// The record, if [`RecordReader::is_in_memory`] has read it.
+    probed: OnceLock<Bytes>,
     damage: DamageReport,
 }
 
@@ -209,6 +211,10 @@ impl<F: Fs> RecordReader<F> {
         key: &[u8],
         write: &RecordRef,
     ) -> Result<DecodedRecord, StoreIoError> {
+        if let Some(bytes) = self.probed.get() {
+            let record = DecodedRecord::decode(bytes, &self.segment, key, write);
+            return self.damage.record_damage(record);
+        }
         let shared = || self.stretch.as_ref()?.record(&self.segment, key, write);
         let in_buffer = self.in_buffer.clone().or_else(shared);
         DecodedRecord::read(&self.segment, in_buffer, key, write, &self.damage)
@@ -493,6 +499,7 @@ impl<F: Fs> Log<F> {
             segment: Arc::clone(&self.table.get(write.location.slot).segment),
             in_buffer: self.in_buffer(key, write),
             stretch: None,
+            probed: OnceLock::new(),
             damage: self.damage.clone(),
         }
     }

@@ -113,13 +113,15 @@ impl<F: Fs> SegmentPreparation<F> {
         self.zeroed == self.segment.bytes
     }
 
-    /// Zeroes and syncs the next part of the file.
+    /// Zeroes the next part of the file durably. The write bypasses the page cache, from which the log's own writes
+    /// would have to evict each page again.
     pub(crate) fn step(&mut self) -> Result<(), WalError> {
-        self.zero(ZERO_STEP_BYTES)?;
-        self.segment
-            .file
-            .sync_data()
-            .map_err(WalError::sync(&self.temporary))
+        let bytes = ZERO_STEP_BYTES.min(self.segment.bytes - self.zeroed);
+        (self.segment.file)
+            .write_and_sync_at(self.zeroed, &vec![0; bytes as usize])
+            .map_err(WalError::io("write", &self.temporary))?;
+        self.zeroed += bytes;
+        Ok(())
     }
 
     /// Zeroes the rest of the file, writes the header and renames the file to its final name,

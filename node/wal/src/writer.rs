@@ -12,9 +12,8 @@ use raftery_raft::{LogIndex, PersistBatch, PersistSeq};
 
 use crate::{HousekeepingResult, Wal, WalError};
 
-/// Idle time after a sync before the last batch is sealed. A batch must be sealed within 10 ms; the
-/// other half of that time is for the seal's own sync.
-const SEAL_AFTER: Duration = Duration::from_millis(5);
+/// The time after its sync within which the last batch is sealed.
+const SEALED_WITHIN: Duration = Duration::from_millis(10);
 
 /// The most bytes of entries that one sync covers, so that the first batch of a large burst isn't
 /// delayed by the rest.
@@ -50,7 +49,7 @@ pub enum WalEvent {
 }
 
 /// The thread that writes the write-ahead log. It writes all queued batches, syncs once and
-/// acknowledges the highest batch. After 5 ms without batches, it seals the last one. In between,
+/// acknowledges the highest batch. After 5 to 8 ms without batches, it seals the last one. In between,
 /// it releases and prepares segments, in steps that take about as long as a sync.
 #[derive(Debug)]
 pub struct WalWriter {
@@ -313,7 +312,10 @@ impl<F: Fs, E: FnMut(WalEvent)> WriterLoop<'_, F, E> {
             });
         }
         if batches > 0 {
-            self.seal_at = self.wal.needs_seal().then(|| Instant::now() + SEAL_AFTER);
+            self.seal_at = self
+                .wal
+                .needs_seal()
+                .then(|| Instant::now() + seal_after(sync_time));
         }
         Ok(())
     }
@@ -344,6 +346,12 @@ impl<F: Fs, E: FnMut(WalEvent)> WriterLoop<'_, F, E> {
         }
         Ok(())
     }
+}
+
+/// Returns the idle time before a seal. It is as long as the seal's own sync allows, because the next batch makes
+/// the seal unnecessary, and would otherwise wait for it.
+fn seal_after(sync_time: Duration) -> Duration {
+    SEALED_WITHIN.saturating_sub((sync_time * 2).clamp(SEALED_WITHIN / 5, SEALED_WITHIN / 2))
 }
 
 fn is_due(at: Option<Instant>) -> bool {

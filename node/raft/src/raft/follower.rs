@@ -41,8 +41,14 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role {
             // All compacted entries are committed, so the leader has them, too.
             let matched = last.max(self.log.base().index);
+            // The leader waits for no answer to a new commit index. If it misses an earlier answer, it
+            // repeats the append with the same commit index.
+            let only_commits = last == prev.index
+                && last <= follower.accepted
+                && commit.min(last) > follower.appended_commit;
+            follower.appended_commit = follower.appended_commit.max(commit.min(last));
             follower.accepted = follower.accepted.max(matched);
-            follower.needs_response = true;
+            follower.needs_response |= !only_commits;
         }
         // After `last`, this log may differ from the leader's.
         self.commit_to(commit.min(last));
@@ -146,8 +152,8 @@ impl Raft {
 
     /// Acknowledges entries to the leader as far as they are durable. One answer covers all appends
     /// that were made durable by the same sync. An append without new entries gets an answer of its
-    /// own. If only a part of an append is durable, there is no answer yet, since the leader would
-    /// send the rest again.
+    /// own, unless it brings a new commit index. If only a part of an append is durable, there is no
+    /// answer yet, since the leader would send the rest again.
     pub(super) fn acknowledge_durable_entries(&mut self, has_synced: bool) {
         let Role::Follower(follower) = &mut self.role else {
             return;

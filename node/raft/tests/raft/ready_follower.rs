@@ -56,6 +56,26 @@ fn a_candidate_asks_for_votes_after_its_own_is_durable() {
 }
 
 #[test]
+fn a_commit_index_is_answered_only_if_it_is_repeated() {
+    for is_announced in [false, true] {
+        let mut raft = member(B);
+        step(
+            &mut raft,
+            message(A, B, 2, append(log_id(1, 1), vec![data(2, 2)], 1)),
+        );
+        let answer = [message(B, A, 2, accepted(2))];
+        assert_eq!(persisted(&mut raft, 1).messages, answer);
+        if is_announced {
+            raft.on_announced(A, log_id(2, 2));
+        }
+        let commit = || message(A, B, 2, append(log_id(2, 2), vec![], 2));
+        assert_eq!(step(&mut raft, commit()).messages, []);
+        assert_eq!(raft.commit(), LogIndex(2));
+        assert_eq!(step(&mut raft, commit()).messages, answer);
+    }
+}
+
+#[test]
 fn a_vote_is_answered_only_when_durable() {
     let mut raft = member(B);
     let vote = MessageBody::Vote {

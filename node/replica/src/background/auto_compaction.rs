@@ -60,7 +60,12 @@ pub(crate) fn quota_compactions(metrics: &Metrics) -> Counter {
 /// Compares the store with the quota after entries were applied. A new leader applies one, too.
 async fn compact_for_quota(running: &RunningMember, compactions: &Counter) {
     let (shared, mut applied) = (&running.shared, running.applied.clone());
+    let mut status = running.driver.status.clone();
     loop {
+        let leads = status.wait_for(|status| status.leader == Some(running.me.id));
+        if leads.await.is_err() {
+            return;
+        }
         let quota = running.quota();
         if !quota.compacts {
             shared.first_prefix_quota().await;

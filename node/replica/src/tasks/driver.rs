@@ -13,6 +13,7 @@ mod inputs;
 mod metrics;
 mod old_entries;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use raftery_driver::{Driver, Effect, Facts};
 use raftery_raft::{Instant, Status};
 use raftery_wal::{WalEvent, WalWriter};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Sleep;
 use tracing::info;
 
 pub use self::inputs::ExitReason;
@@ -105,8 +107,9 @@ impl DriverTask {
     pub(crate) async fn run(mut self) -> ExitReason {
         // Entries that were committed before the start are applied without waiting for an input.
         self.end_turn();
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let ended = loop {
-            if let Some(ended) = self.wait_for_input().await {
+            if let Some(ended) = self.wait_for_input(timer.as_mut()).await {
                 break ended;
             }
             if let Some(ended) = self.drain_inputs() {
@@ -138,12 +141,14 @@ impl DriverTask {
     }
 
     /// Waits for an input or for the driver's next deadline, and handles the input.
-    async fn wait_for_input(&mut self) -> Option<ExitReason> {
+    async fn wait_for_input(&mut self, mut timer: Pin<&mut Sleep>) -> Option<ExitReason> {
         let idle = self.driver.sleep_time(clock::now());
+        // Unlike a new timer, one that stays or is postponed needs no lock and wakes no thread.
+        timer.as_mut().reset(tokio::time::Instant::now() + idle);
         tokio::select! {
             biased;
             Some(input) = self.inbox.inputs.recv() => self.on_input(input),
-            () = tokio::time::sleep(idle) => None,
+            () = timer => None,
             Some(event) = self.inbox.peers.recv() => self.on_peer_event(event),
             Some(request) = self.inbox.clients.recv() => {
                 self.on_client(request);

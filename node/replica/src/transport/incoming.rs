@@ -332,6 +332,7 @@ struct IncomingStream {
 impl IncomingStream {
     async fn run(mut self, mut frames: Streaming<proto::PeerFrame>, arrival: Arrival) {
         let mut link = None;
+        let mut superseded = std::pin::pin!(self.stream.superseded.clone().cancelled_owned());
         let mut ticks = tokio::time::interval(PING_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The pieces that had arrived at the last tick, and whether a ping has come since.
@@ -357,7 +358,7 @@ impl IncomingStream {
                     }
                     Err(silence_status())
                 }
-                () = self.stream.superseded.cancelled() => {
+                () = &mut superseded => {
                     // Commands have arrived on this stream after a newer one was opened. Another caller
                     // may have opened that one in the peer's name, so let the peer connect again.
                     Err(Status::aborted("replaced by a newer stream of this member"))

@@ -7,6 +7,8 @@ use crate::history::{RecordRef, Slot};
 use crate::segment::Segment;
 
 const PAGE_BYTES: u64 = 4096;
+/// A reader tries to read a record up to this size whole, which takes one system call instead of three.
+const WHOLE_BYTES_MAX: u64 = 32 << 10;
 
 /// Remembers the last page that was in memory, since small records often share one.
 #[derive(Default)]
@@ -33,11 +35,24 @@ impl CacheProbe {
 
 impl<F: Fs> RecordReader<F> {
     pub(crate) fn is_in_memory(&self, key: &[u8], write: &RecordRef) -> bool {
-        self.in_buffer.is_some()
-            || self
-                .stretch
-                .as_ref()
-                .is_some_and(|stretch| stretch.is_read())
-            || CacheProbe::default().finds_in(&self.segment, key, write)
+        if self.in_buffer.is_some()
+            || self.probed.get().is_some()
+            || self.stretch.as_ref().is_some_and(|it| it.is_read())
+        {
+            return true;
+        }
+        let bytes = write.record_bytes(key);
+        if self.stretch.is_some() || bytes > WHOLE_BYTES_MAX {
+            return CacheProbe::default().finds_in(&self.segment, key, write);
+        }
+        let mut record = vec![0; bytes as usize];
+        let is_read = self
+            .segment
+            .file
+            .try_read_at(write.location.offset(), &mut record);
+        if is_read {
+            self.probed.get_or_init(|| record.into());
+        }
+        is_read
     }
 }
