@@ -119,7 +119,13 @@ impl<F: Fs> SegmentPreparation<F> {
         let bytes = ZERO_STEP_BYTES.min(self.segment.bytes - self.zeroed);
         (self.segment.file)
             .write_and_sync_at(self.zeroed, &vec![0; bytes as usize])
-            .map_err(WalError::io("write", &self.temporary))?;
+            .map_err(|cause| match cause.kind() {
+                // The file is discarded then, so its sync is never retried.
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                    WalError::io("write", &self.temporary)(cause)
+                }
+                _ => WalError::sync(&self.temporary)(cause),
+            })?;
         self.zeroed += bytes;
         Ok(())
     }
