@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, backup-restored and backup-gap.
+The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, quotas, backup-restored and backup-gap.
 Several need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
-and the backups 0.7.0, idle 0.9.0 and packed 0.10.0. cluster lasts until the ledger has filled its first block.
+and the backups 0.7.0, idle 0.9.0, packed 0.10.0 and quotas 0.11.0. cluster lasts until the ledger has filled its first block.
 See README.md.
 """
 import base64
@@ -227,6 +227,26 @@ def imported(root: Path, members: list[Member]) -> None:
     """The steps of the import follow the last checkpoint."""
     leases = import_and_write(members)
     pack("imported", root, members, [*questions(members[0], leases), ["member", "list"]])
+
+
+def quotas(root: Path, members: list[Member]) -> None:
+    """The checkpoint has an import and the quota of one prefix. The quota of a second prefix follows it."""
+    leases, only = import_and_write(members), members[0]
+
+    def fill(prefix: str) -> None:
+        only.put([(f"{prefix}/1", "fits")])
+        subprocess.run([RAFTERY, "quota", "set", prefix, f"--prefix={prefix}/", "--keys=1", f"--endpoints={only.url}"], check=True)
+
+    fill("early")
+    # A full segment causes a checkpoint.
+    for step in range(3):
+        only.put([(f"filler/{step}/{key}", FILLER) for key in range(50)])
+    only.delete("filler/")
+    only.compact()
+    time.sleep(5)
+    fill("late")
+    attempts = [only.attempt(["put", f"{prefix}/2", "refused"], "database space exceeded") for prefix in ("early", "late")]
+    pack("quotas", root, members, questions(only, leases), attempts=attempts)
 
 
 def recovered(root: Path, members: list[Member]) -> None:
@@ -551,6 +571,7 @@ SAMPLES = {
     "moved": (moved, (20, 21, 22)),
     "idle": (idle, (23, 24, 25)),
     "packed": (packed, (29, 30, 31)),
+    "quotas": (quotas, (32,)),
     "backup-restored": (backup_restored, (26, 27)),
     "backup-gap": (backup_gap, (28,)),
 }

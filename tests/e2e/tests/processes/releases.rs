@@ -158,6 +158,16 @@ async fn a_killed_cluster_of_abc3df3_with_marks_opens_whole() -> Outcome {
     Ok(check_opens_whole(&mut Sample::unpack("abc3df3/users", 3).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_member_of_397963e_keeps_its_quotas() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("397963e/quotas", 1).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_staged_import_of_c476c8a_opens_whole() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("c476c8a/quotas", 1).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

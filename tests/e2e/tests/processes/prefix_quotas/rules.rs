@@ -1,4 +1,4 @@
-//! Who can set and see rules, and what they survive.
+//! Permissions for quota rules, and their persistence.
 
 use std::fmt::Debug;
 
