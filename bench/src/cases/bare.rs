@@ -140,7 +140,7 @@ impl BareCluster<'_> {
                     log.append(&buffer[..bytes])?;
                 }
                 Request::Read(_) if confirms_reads => {
-                    leader.read_exact(&mut buffer[..SMALL_BYTES])?
+                    leader.read_exact(&mut buffer[..SMALL_BYTES])?;
                 }
                 Request::Read(_) => continue,
             }

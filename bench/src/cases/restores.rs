@@ -196,7 +196,7 @@ impl Trial<'_> {
         for member in cluster.members() {
             match method {
                 Method::ImportFile => {
-                    member.set("import-file", &source.join(SNAPSHOT).to_string_lossy())
+                    member.set("import-file", &source.join(SNAPSHOT).to_string_lossy());
                 }
                 Method::Command(_) => member.set("wait-for-import", "true"),
                 Method::Etcdutl => {}

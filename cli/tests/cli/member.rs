@@ -171,6 +171,7 @@ impl Imported {
             .zip(request.step)
             .ok_or(Code::InvalidArgument)?;
         let (progress, keys) = &mut *self.0.lock().expect("no holder panics");
+        progress.total_bytes = source.bytes;
         match step {
             _ if keys.len() >= keys_max => return Err(Code::Unavailable),
             // The step takes effect, but its answer is lost.
@@ -179,6 +180,7 @@ impl Imported {
                 return Err(Code::Unavailable);
             }
             Step::Begin(_) | Step::BeginWithUsers(_) | Step::Leases(_) => {}
+            Step::Stage(_) | Step::Adopt(_) => return Err(Code::Unimplemented),
             Step::Records(batch) if batch.after != progress.newest => return Err(Code::Aborted),
             Step::Records(batch) => {
                 for record in batch.records {

@@ -14,8 +14,13 @@ use super::story::{self, Moment};
 use super::waiting;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_of_format_1_are_restored_whole() -> Outcome {
-    for sample in ["format-1-plain", "format-1-encrypted"] {
+async fn backups_of_each_format_are_restored_whole() -> Outcome {
+    for sample in [
+        "format-1-plain",
+        "format-1-encrypted",
+        "format-5-plain",
+        "format-5-encrypted",
+    ] {
         let mut backup = Backup::in_directory()?;
         let archive = checkout(&format!("tests/releases/backups/{sample}.tar.gz"));
         tar(&backup, "--extract", &archive, &[]).await?;
