@@ -8,8 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, anyhow, bail};
 use raftery_client::{Purpose, Session, User};
 use raftery_import::{Options, Prepared, SendError};
-use raftery_proto::imports::{self as pb, StepRequest};
-use tonic::{Code, Status};
+use raftery_proto::imports as pb;
 
 use crate::args::ImportArgs;
 use crate::login;
@@ -53,7 +52,7 @@ async fn import(
             progress.wait("Waiting for the cluster to verify the data");
         }
     };
-    let take = |step| take_step(&cluster, step, progress);
+    let take = |step| cluster.import_step_noting(step, |text| progress.note(text));
     let sent = raftery_import::send(&prepared, take, on_progress).await;
     let last = sent.map_err(|error| match error {
         SendError::Refused(_) => anyhow!("{} refused it: {error}", cluster.member_name()),
@@ -84,19 +83,6 @@ async fn connect(cluster: &Session, progress: &Progress) -> Result<()> {
         );
     }
     bail!("{name} refused it: {cause}")
-}
-
-async fn take_step(
-    cluster: &Session,
-    step: StepRequest,
-    progress: &Progress,
-) -> Result<pb::Progress, Status> {
-    cluster.import_step(step).await.inspect_err(|status| {
-        if status.code() == Code::Unavailable {
-            let (cause, next) = (status.message(), cluster.member_name());
-            progress.note(&format!("Warning: {cause}; trying again with {next}"));
-        }
-    })
 }
 
 async fn check(args: &ImportArgs, progress: Progress) -> Result<Prepared> {

@@ -90,6 +90,31 @@ impl Session {
         }
     }
 
+    /// Like [`Session::import_step`], and passes to `warn` what delays the import or leaves a member without the data.
+    pub async fn import_step_noting(
+        &self,
+        step: StepRequest,
+        warn: impl Fn(&str),
+    ) -> Result<Progress, Status> {
+        let answer = self.import_step(step).await;
+        match &answer {
+            Err(status) if matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {
+                let (cause, next) = (status.message(), self.member_name());
+                warn(&format!("Warning: {cause}; trying again with {next}"));
+            }
+            Ok(now)
+                if now.members_left_out > self.members_left_out.replace(now.members_left_out) =>
+            {
+                warn(
+                    "Warning: a member is down, slow or short of space, so the import continues without it. Afterwards, \
+                 check with `raftery status` that it catches up",
+                )
+            }
+            Ok(_) | Err(_) => {}
+        }
+        answer
+    }
+
     /// Only a cluster that serves clients answers this call, and it needs no login for it.
     pub async fn serves_clients(&self) -> bool {
         let ask = async |channel| {

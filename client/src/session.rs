@@ -30,6 +30,8 @@ pub struct Session {
     link: RefCell<Rc<Link>>,
     /// The turn in which the caller has given up on a step of an import.
     pub(crate) abandoned_turn: Cell<Option<usize>>,
+    /// The number of members that the last step of an import did not reach.
+    pub(crate) members_left_out: Cell<u32>,
     /// The source of an import whose last step may have taken effect.
     pub(crate) finishing: Cell<Option<Source>>,
 }
@@ -42,6 +44,7 @@ impl Session {
             turn: Cell::new(0),
             link: RefCell::default(),
             abandoned_turn: Cell::new(None),
+            members_left_out: Cell::new(0),
             finishing: Cell::new(None),
         }
     }

@@ -82,7 +82,8 @@ impl Outgoing {
                     .wait("Waiting for the cluster to verify the data");
             }
         };
-        let mut sender = Sender::new(Arc::clone(self), |step| cluster.import_step(step), report);
+        let call = |step| cluster.import_step_noting(step, |text| self.place.note(text));
+        let mut sender = Sender::new(Arc::clone(self), call, report);
         let mut sent = sender.send_staged().await;
         if matches!(sent, Err(SourceError::NeedsLog)) {
             self.fetched.base.expect_several_reads(&self.place);

@@ -210,9 +210,10 @@ where
             tokio::select! {
                 biased;
                 Some((response, bytes, took)) = under_way.next() => {
-                    let progress = Result::map_err(response, |status| self.failure(route, status))?;
+                    let progress: Progress = Result::map_err(response, |status| self.failure(route, status))?;
                     size.on_answered(bytes, took);
                     window.on_answered(bytes, took);
+                    window.narrow_to(progress.window_bytes);
                     self.report(&progress);
                     if route == Route::Stage {
                         self.staged_bytes = progress.done_bytes;

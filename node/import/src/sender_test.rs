@@ -151,7 +151,7 @@ impl Cluster {
             done_bytes: *done,
             total_bytes: RECORDS,
             is_finished: letter == 'F',
-            revision: 0,
+            ..Progress::default()
         })
     }
 }

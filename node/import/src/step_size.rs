@@ -50,6 +50,13 @@ impl Window {
         }
     }
 
+    /// Follows the members, whose keys leave ever less memory for requests. 0 is no limit.
+    pub(crate) fn narrow_to(&mut self, bytes: u64) {
+        if bytes > 0 {
+            self.bytes_max = self.bytes_max.min(bytes as usize);
+        }
+    }
+
     pub(crate) fn has_room(&self) -> bool {
         let fits = self.steps < STEPS_UNDER_WAY_MAX && self.bytes + STEP_BYTES <= self.bytes_max;
         self.steps == 0 || (self.is_quick && fits)

@@ -130,6 +130,7 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
         total_bytes: progress.total_bytes,
         is_finished: progress.is_finished,
         revision: handle.header().revision,
+        ..pb::Progress::default()
     })
 }
 

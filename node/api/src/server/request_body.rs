@@ -67,12 +67,15 @@ pub(crate) async fn limit_arrival(
             }))
         });
     }
-    request.map(|body| with_limits(body, memory))
+    // Like a frame of a stream, a step of an import must pass even when its keys have taken most of the memory.
+    let counts_data = !path.ends_with("Peer/Stage");
+    request.map(|body| with_limits(body, memory, counts_data))
 }
 
-fn with_limits(body: Body, RequestMemory(pool): RequestMemory) -> Body {
+fn with_limits(body: Body, RequestMemory(pool): RequestMemory, counts_data: bool) -> Body {
     let arriving = ArrivingBody {
         body,
+        counts_data,
         deadline: Instant::now() + REQUEST_ARRIVAL_MAX,
         bytes: REQUEST_OVERHEAD_BYTES,
         reserved: pool.try_take(Caller::current(), REQUEST_OVERHEAD_BYTES),
@@ -88,6 +91,7 @@ fn with_limits(body: Body, RequestMemory(pool): RequestMemory) -> Body {
 /// A request body that may be incomplete.
 struct ArrivingBody {
     body: Body,
+    counts_data: bool,
     deadline: Instant,
     /// The size of the request and everything that has arrived.
     bytes: u64,
@@ -105,7 +109,10 @@ impl ArrivingBody {
         let Some(frame) = frame.map_err(|_| late())?.transpose()? else {
             return Ok(None);
         };
-        self.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+        self.bytes += frame
+            .data_ref()
+            .filter(|_| self.counts_data)
+            .map_or(0, Bytes::len) as u64;
         if self.bytes > self.pool.counted_max() || !reserved.try_resize(self.bytes) {
             return Err(refuse().into());
         }
@@ -123,7 +130,8 @@ mod tests {
     async fn requests_without_memory_are_refused_until_others_have_arrived() {
         let memory =
             RequestMemory(Pool::shared("test", 4 * REQUEST_OVERHEAD_BYTES, &Metrics::new()).into());
-        let request = |bytes: usize| with_limits(Body::from(vec![0_u8; bytes]), memory.clone());
+        let request =
+            |bytes: usize| with_limits(Body::from(vec![0_u8; bytes]), memory.clone(), true);
         let arriving = request(10);
         let refused = request(0).collect().await.expect_err("no memory is left");
         assert!(

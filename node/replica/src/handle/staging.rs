@@ -12,7 +12,7 @@ use raftery_proto::peer::stage_request::Step;
 use raftery_proto::peer::{StageRequest, StageState};
 use raftery_raft::MemberId;
 use raftery_state::command::Command;
-use raftery_state::{ClusterVersion, ImportError, ImportSource, ImportStep};
+use raftery_state::{ClusterVersion, Growth, ImportError, ImportSource, ImportStep, MemoryLimit};
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;
@@ -26,6 +26,8 @@ use crate::transport::failure_reason;
 
 /// Senders give a step up after 20 s, and should learn the cause before.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(18);
+/// Steps under way take at most this fraction (1/32) of the memory that the keys leave.
+const WINDOW_FRACTION: u64 = 32;
 
 impl Handle {
     /// Serves the step `Stage` of `imports.proto`.
@@ -36,7 +38,8 @@ impl Handle {
         let running = self.running()?;
         if stage.records.is_none() {
             self.check_takes_stage().await?;
-            *lock(&running.fan_out) = Arc::default();
+            *lock(&running.fan_out) =
+                Arc::new(Mutex::new(FanOut::for_import_of(stage.total_bytes)));
         }
         let last = (stage.records.as_ref()).and_then(|it| it.records.last());
         let last = last.map(|it| (it.revision, it.sub));
@@ -57,8 +60,20 @@ impl Handle {
         let own = self.stage_here(stage.clone());
         let states = ask_members(running, stage.encoded_len(), own, step_for).await?;
         let own = states[&running.me.id];
+        let members = running.raft_status().membership.members().count();
+        let members_left_out = members.saturating_sub(states.len()) as u32;
+        let window = |limit: MemoryLimit| {
+            let room = limit
+                .bytes_max(Growth::Import)
+                .saturating_sub(running.shared.memory.bytes());
+            room / WINDOW_FRACTION + 1
+        };
         let fed = states.into_values().filter(|it| !it.is_self_fed);
-        Ok(progress(&fed.min_by_key(newest_of).unwrap_or(own), &stage))
+        Ok(pb::Progress {
+            window_bytes: running.memory_gate.limit().map_or(0, window),
+            members_left_out,
+            ..progress(&fed.min_by_key(newest_of).unwrap_or(own), &stage)
+        })
     }
 
     /// Like [`Handle::stage`], for this member alone, which has the same file as the sender.

@@ -43,7 +43,7 @@ impl PublishedMemory {
         self.bytes.store(details.stored.bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed) + self.staged_bytes.load(Ordering::Relaxed)
     }
 

@@ -12,8 +12,11 @@ use tonic::{Code, Status};
 
 /// A step waits at most so long for members beyond a quorum.
 const EXTRA_WAIT_MAX: Duration = Duration::from_secs(5);
-/// A member is left out once it has held up the steps for so long in total.
+/// A member is left out once it has held up the steps for so long in total. The time grows with the data, as
+/// the cost of the member's snapshot does.
+const DELAY_MIN: Duration = Duration::from_secs(2);
 const DELAY_MAX: Duration = Duration::from_secs(15);
+const BYTES_PER_SECOND_OF_DELAY: u64 = 100_000_000;
 /// Waiting for a member that takes a step at this rate is no delay. Equal disks also take turns in being the last.
 const BYTES_PER_SECOND_MIN: f64 = 10e6;
 /// The refusals of members that reach the sender, with the most final one first.
@@ -33,9 +36,17 @@ pub(crate) struct FanOut {
     /// The last response of each member. After an error, it gets no more steps.
     states: BTreeMap<MemberId, Result<StageState, Status>>,
     delay: Duration,
+    total_bytes: u64,
 }
 
 impl FanOut {
+    pub(crate) fn for_import_of(total_bytes: u64) -> Self {
+        Self {
+            total_bytes,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn is_left_out(&self, id: MemberId) -> bool {
         matches!(self.states.get(&id), Some(Err(_)))
     }
@@ -55,7 +66,10 @@ impl FanOut {
     pub(crate) fn extra_wait(&mut self, bytes: usize, took: Duration) -> Duration {
         let free = took + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN);
         self.delay = self.delay.saturating_sub(free);
-        DELAY_MAX.saturating_sub(self.delay).min(EXTRA_WAIT_MAX)
+        let allowed = DELAY_MIN + Duration::from_secs(self.total_bytes / BYTES_PER_SECOND_OF_DELAY);
+        (allowed.min(DELAY_MAX) + free)
+            .saturating_sub(self.delay)
+            .min(EXTRA_WAIT_MAX)
     }
 
     pub(crate) fn on_waited(&mut self, time: Duration) {
@@ -84,7 +98,7 @@ mod tests {
 
     /// Returns the time that a member costs the others before it is left out; `None` if it stays.
     fn cost_of(quorum_ms: u64, member_ms: u64) -> Option<Duration> {
-        let (mut fan_out, mut cost) = (FanOut::default(), Duration::ZERO);
+        let (mut fan_out, mut cost) = (FanOut::for_import_of(40 << 30), Duration::ZERO);
         let late = Duration::from_millis(member_ms - quorum_ms);
         for _ in 0..20_000 {
             let allowed = fan_out.extra_wait(2 << 20, Duration::from_millis(quorum_ms));
@@ -103,6 +117,10 @@ mod tests {
         assert_eq!(cost_of(2_000, 3_500), None, "all links are slow");
         assert_eq!(cost_of(10, 1_000_000), Some(EXTRA_WAIT_MAX));
         assert!(cost_of(10, 1_000).unwrap() < 2 * DELAY_MAX);
+        assert_eq!(
+            FanOut::for_import_of(30 << 20).extra_wait(0, Duration::ZERO),
+            DELAY_MIN
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::error::RequestError;
 const SYNC_BYTES: u64 = 8 << 20;
 /// A stage leaves this much of the disk to the log and the store.
 const FREE_BYTES_MIN: u64 = 2 << 20;
+const DISK_FULL: &str = "its disk is full; free space or expand the volume";
 
 #[derive(Debug)]
 pub(super) struct Loader {
@@ -76,7 +77,9 @@ impl Loader {
         match limit.filter(|it| self.memory_bytes() >= it.bytes_max(Growth::Import)) {
             _ if bytes == 0 => Ok(()),
             Some(limit) => Err(refusal(ImportError::NoMemory(limit.bytes))),
-            None if free_bytes < bytes + FREE_BYTES_MIN => Err(RequestError::NoSpace.into()),
+            None if free_bytes < bytes + FREE_BYTES_MIN => {
+                Err(Status::resource_exhausted(DISK_FULL))
+            }
             None => Ok(()),
         }
     }
@@ -131,7 +134,7 @@ pub(super) fn refusal(error: ImportError) -> Status {
 
 pub(super) fn disk_status(error: &StoreIoError) -> Status {
     match error.is_out_of_space() {
-        true => RequestError::NoSpace.into(),
+        true => Status::resource_exhausted(DISK_FULL),
         false => Status::unavailable(error.to_string()),
     }
 }

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use etcd_client::GetOptions;
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::wait;
+use raftery_e2e::{environment, wait};
 use raftery_etcd_file::{Contents, Put, Record, SnapshotWriter};
 use raftery_import::{Options, Prepared};
 use raftery_proto::imports::Users;
@@ -21,7 +21,7 @@ async fn an_import_that_exceeds_the_memory_kills_no_member() -> Outcome {
     let group = ControlGroup::limited("import", 80 << 20)?;
     let mut cluster = Cluster::new(1)?;
     let file = cluster.directory().join("keys.db");
-    std::fs::write(&file, snapshot(KEYS, KEYS))?;
+    std::fs::write(&file, snapshot(KEYS, KEYS, 0))?;
     cluster.set("import-file", &file.display().to_string());
     cluster.set("bump-revision", "1000");
     let node = &mut cluster.nodes[0];
@@ -47,10 +47,45 @@ async fn an_import_that_exceeds_the_memory_kills_no_member() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn members_with_little_memory_refuse_no_step_of_an_import() -> Outcome {
+    let groups = ["stage-1", "stage-2", "stage-3"].map(|it| ControlGroup::limited(it, 128 << 20));
+    let groups = groups.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+    let mut cluster = Cluster::new(3)?;
+    let file = cluster.directory().join("values.db");
+    std::fs::write(&file, snapshot(40, 40, 1_000_000))?;
+    cluster.set("wait-for-import", "true");
+    for (node, group) in cluster.nodes.iter_mut().zip(&groups) {
+        node.control_group = Some(group.directory().into());
+        node.start()?;
+    }
+    let mut warnings = String::new();
+    wait::until("the import succeeds", IMPORT_TIMEOUT, async || {
+        let mut import = tokio::process::Command::new(environment::raftery()?);
+        import.arg("import").arg(&file).kill_on_drop(true);
+        let output = (import
+            .arg("--endpoints")
+            .arg(cluster.client_urls().join(","))
+            .output())
+        .await?;
+        warnings += &String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{warnings}");
+        Ok(())
+    })
+    .await?;
+    cluster.wait_until_all_ready(IMPORT_TIMEOUT).await?;
+    for (node, group) in cluster.nodes.iter().zip(&groups) {
+        let text = node.log() + &warnings;
+        assert!(!text.contains("too many requests"), "{text}");
+        assert_eq!(group.oom_kills()?, 0);
+    }
+    Ok(())
+}
+
 #[test]
 fn a_search_in_parts_finds_the_same_history() -> Outcome {
     let file = tempfile::NamedTempFile::new()?;
-    std::fs::write(&file, snapshot(2_500, 1_000))?;
+    std::fs::write(&file, snapshot(2_500, 1_000, 0))?;
     let options = Options {
         bump_revision: 1,
         ..Options::default()
@@ -66,7 +101,7 @@ fn a_search_in_parts_finds_the_same_history() -> Outcome {
 }
 
 /// Returns a snapshot with so many puts to so many short keys.
-fn snapshot(puts: i64, keys: i64) -> Vec<u8> {
+fn snapshot(puts: i64, keys: i64, value_bytes: usize) -> Vec<u8> {
     let contents = Contents {
         compact_revision: -1,
         index: 1,
@@ -83,6 +118,7 @@ fn snapshot(puts: i64, keys: i64) -> Vec<u8> {
                 put: Some(Put {
                     create_revision: number % keys + 2,
                     version: number / keys + 1,
+                    value: vec![7; value_bytes].into(),
                     ..Put::default()
                 }),
             };

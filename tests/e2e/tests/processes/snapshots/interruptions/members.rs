@@ -123,7 +123,7 @@ async fn full_disks_stop_an_import_until_a_quorum_has_room() -> Outcome {
     };
     let refused = wait::until("the import names the cause", TIMEOUT, async || {
         let error = trial.last_error.borrow();
-        ensure!(error.contains("database space exceeded"), "{error}");
+        ensure!(error.contains("its disk is full"), "{error}");
         Ok(())
     });
     tokio::select! {
