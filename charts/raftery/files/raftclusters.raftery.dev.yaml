@@ -398,7 +398,7 @@ spec:
                       rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                   scratchClaimName:
                     description: |-
-                      Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+                      Another existing PersistentVolumeClaim, for temporary files. They take twice the size of
                       the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
                     maxLength: 253
                     minLength: 1
@@ -813,7 +813,7 @@ spec:
                         type: integer
                       scratchClaimName:
                         description: |-
-                          Another existing PersistentVolumeClaim, for temporary files. They take five times the size of
+                          Another existing PersistentVolumeClaim, for temporary files. They take twice the size of
                           the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
                         maxLength: 253
                         minLength: 1
@@ -4352,6 +4352,34 @@ spec:
                     - Refused
                     - Cancelled
                     type: string
+                  progress:
+                    description: The long step that is running. It changes at most every five seconds within a phase.
+                    properties:
+                      percent:
+                        description: The finished part of the step, if its size is known.
+                        format: int32
+                        type: integer
+                      secondsLeft:
+                        description: The estimated time from updatedAt to the end of the step.
+                        format: int64
+                        type: integer
+                      startPercent:
+                        description: The finished part at startedAt.
+                        format: int32
+                        type: integer
+                      startedAt:
+                        description: When the operator first saw the step.
+                        format: date-time
+                        type: string
+                      step:
+                        default: ''
+                        description: The name of the step.
+                        type: string
+                      updatedAt:
+                        description: When these values last changed.
+                        format: date-time
+                        type: string
+                    type: object
                   request:
                     default: ''
                     description: The annotation raftery.dev/restore, without dry-run, discard and cancel.
