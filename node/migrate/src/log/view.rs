@@ -25,18 +25,20 @@ pub(super) fn is_old_header(bytes: &[u8]) -> bool {
         && u32_at(bytes, HEADER_CHECKSUM_AT) == crc32c(&bytes[..HEADER_CHECKSUM_AT])
 }
 
-/// Changes the versions in the beginning of a segment. It tries every position of a frame, because
-/// recovery also looks for frames after an invalid one.
-fn renumber(bytes: &mut [u8]) {
-    if !is_old_header(bytes) {
+/// Changes the versions in the bytes from `start` on, of a segment with this header. It tries every position of a
+/// frame, because recovery also looks for frames after an invalid one.
+fn renumber(segment_header: &[u8], start: usize, bytes: &mut [u8]) {
+    if !is_old_header(segment_header) {
         return;
     }
-    bytes[8] = NEW_VERSION;
-    let checksum = crc32c(&bytes[..HEADER_CHECKSUM_AT]);
-    bytes[HEADER_CHECKSUM_AT..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
-    let salted = crc32c(&bytes[24..32]);
-    for offset in (DATA_START..=bytes.len() - FRAME_HEADER_BYTES).step_by(8) {
-        let header = &mut bytes[offset..offset + FRAME_HEADER_BYTES];
+    if start == 0 {
+        bytes[8] = NEW_VERSION;
+        let checksum = crc32c(&bytes[..HEADER_CHECKSUM_AT]);
+        bytes[HEADER_CHECKSUM_AT..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
+    }
+    let salted = crc32c(&segment_header[24..32]);
+    for offset in (start.max(DATA_START)..=start + bytes.len() - FRAME_HEADER_BYTES).step_by(8) {
+        let header = &mut bytes[offset - start..][..FRAME_HEADER_BYTES];
         let checksum = |header: &[u8]| {
             let placed = crc32c_append(salted, &(offset as u64).to_le_bytes());
             crc32c_append(placed, &header[4..])
@@ -111,15 +113,22 @@ impl<T: FsFile> FsFile for RenumberedFile<T> {
         self.0.size()
     }
 
-    /// Only the beginning of a file can be read. The disk's errors lose their number, so that recovery
-    /// doesn't try to read around a bad sector.
+    /// The disk's errors lose their number, so that recovery doesn't try to read around a bad sector.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-        if offset != 0 {
-            return refused();
-        }
-        let read = self.0.read_at(0, buf);
-        read.map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-        renumber(buf);
+        let read = |at: usize, bytes: &mut [u8]| {
+            let read = self.0.read_at(at as u64, bytes);
+            read.map_err(|error| io::Error::new(error.kind(), error.to_string()))
+        };
+        let mut header = [0; HEADER_BYTES];
+        read(0, &mut header)?;
+        // A header may reach across either end of `buf`.
+        let (from, to) = (offset as usize, offset as usize + buf.len());
+        let start = from.saturating_sub(FRAME_HEADER_BYTES) / DATA_START * DATA_START;
+        let end = (to + HEADER_BYTES).min(self.size()? as usize).max(to);
+        let mut bytes = vec![0; end - start];
+        read(start, &mut bytes)?;
+        renumber(&header, start, &mut bytes);
+        buf.copy_from_slice(&bytes[from - start..to - start]);
         Ok(())
     }
 
@@ -137,5 +146,50 @@ impl<T: FsFile> FsFile for RenumberedFile<T> {
 
     fn sync_data(&self) -> io::Result<()> {
         refused()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftery_fs::MemFs;
+
+    use super::*;
+
+    #[test]
+    fn a_file_reads_the_same_in_any_parts() {
+        let mut old = vec![0; 3 * DATA_START];
+        old[..HEADER_START.len()].copy_from_slice(HEADER_START);
+        let checksum = crc32c(&old[..HEADER_CHECKSUM_AT]);
+        old[HEADER_CHECKSUM_AT..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
+        let frames = [
+            DATA_START,
+            2 * DATA_START - 8,
+            old.len() - FRAME_HEADER_BYTES,
+        ];
+        for at in frames {
+            old[at + FRAME_VERSION_AT] = OLD_VERSION;
+            let covered = [
+                &[0; 8],
+                &(at as u64).to_le_bytes(),
+                &old[at + 4..at + FRAME_HEADER_BYTES],
+            ]
+            .concat();
+            old[at..at + 4].copy_from_slice(&crc32c(&covered).to_le_bytes());
+        }
+        let file = RenumberedFile(MemFs::new(1).create(Path::new("/log")).unwrap());
+        file.0.write_at(0, &old).unwrap();
+        let read = |part_bytes: usize| {
+            let mut new = vec![0; old.len()];
+            for (at, part) in (0..).step_by(part_bytes).zip(new.chunks_mut(part_bytes)) {
+                file.read_at(at, part).unwrap();
+            }
+            new
+        };
+        let whole = read(old.len());
+        assert_eq!(
+            frames.map(|at| whole[at + FRAME_VERSION_AT]),
+            [NEW_VERSION; 3]
+        );
+        assert!(read(DATA_START) == whole && read(13) == whole);
     }
 }
