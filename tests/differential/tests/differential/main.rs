@@ -34,6 +34,8 @@
 //! - Rejected appends: if a follower rejects entries that it had accepted, ours probes it, because
 //!   its disk may have been rolled back. raft-rs considers this an outdated response. It isn't
 //!   delivered to ours.
+//! - New commit indexes: raft-rs acknowledges an append that brings nothing else, which replaces a lost
+//!   acknowledgement. Ours responds only when the append is repeated, so it gets such an append twice.
 //! - Restarts: ours persists the commit index lazily. A restart restores the index that the member
 //!   knew.
 //! - Joint configurations: during a leadership transfer, a leader of raft-rs leaves a joint

@@ -193,10 +193,17 @@ impl Ours {
             let member = self.members.get_mut(&to).expect("the member exists");
             member.now = member.now + HEARTBEAT_INTERVAL;
         }
-        self.with(to, |raft, now| {
-            // Messages from removed members are refused. Removed members aren't compared.
-            let _ = raft.step(now, message);
-        });
+        let back = (to, message.from.0);
+        let responses = |ours: &Self| ours.links.get(&back).into_iter().flatten().count();
+        let before = responses(self);
+        // Messages from removed members are refused. Removed members aren't compared.
+        let step = |raft: &mut Raft, now| _ = raft.step(now, message.clone());
+        self.with(to, step);
+        let is_empty =
+            matches!(&message.body, MessageBody::Append { entries, .. } if entries.is_empty());
+        if is_empty && responses(self) == before {
+            self.with(to, step);
+        }
     }
 
     fn with<T>(&mut self, id: u64, input: impl FnOnce(&mut Raft, Instant) -> T) -> T {
