@@ -108,7 +108,7 @@ impl Session {
                 warn(
                     "Warning: a member is down, slow or short of space, so the import continues without it. Afterwards, \
                  check with `raftery status` that it catches up",
-                )
+                );
             }
             Ok(_) | Err(_) => {}
         }

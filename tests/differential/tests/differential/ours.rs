@@ -202,7 +202,7 @@ impl Ours {
         let is_empty =
             matches!(&message.body, MessageBody::Append { entries, .. } if entries.is_empty());
         if is_empty && responses(self) == before {
-            self.with(to, step);
+            self.with(to, |raft, now| _ = raft.step(now, message));
         }
     }
 
