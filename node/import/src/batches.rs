@@ -12,7 +12,7 @@ use crate::obstacles::Obstacle;
 use crate::source::{Description, RecordSource, Stopped, Tally};
 use crate::step_size::StepSize;
 
-/// What a record takes in a step besides its key and value, at most.
+/// The maximum size of a record in a step, without its key and value.
 pub const RECORD_OVERHEAD_BYTES: usize = 64;
 
 /// One read of a source. It stops when this value is dropped.
