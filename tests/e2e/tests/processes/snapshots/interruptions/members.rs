@@ -3,31 +3,25 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, ensure};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::volume::Volume;
 use raftery_e2e::{environment, wait};
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{Stage, StepRequest};
+use raftery_proto::peer::{StageRequest, stage_request};
 use tonic::Status;
 
 use super::trial::{Saved, Trial, has_data_in_wal};
+use crate::impostor::Impostor;
 use crate::snapshots::{TIMEOUT, import, isolated, run, start, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn absent_and_new_members_get_data_that_no_wal_has() -> Outcome {
     let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
     let trial = Trial::start(&saved, &mut cluster, false).await?;
-    // The cluster version rises only while all members run.
-    let open = StepRequest {
-        source: None,
-        step: Some(Step::Stage(Stage::default())),
-    };
-    wait::until("the cluster takes stages", TIMEOUT, async || {
-        Ok(trial.step(open.clone()).await?)
-    })
-    .await?;
+    wait_until_stages_are_taken(&trial).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let absent = (leader + 1) % 3;
     cluster.nodes[absent].kill()?;
@@ -51,6 +45,46 @@ async fn absent_and_new_members_get_data_that_no_wal_has() -> Outcome {
     }
     start(&mut cluster).await?;
     Ok(saved.check(&mut cluster).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sender_completes_the_stage_that_the_log_waits_for() -> Outcome {
+    let (saved, mut cluster) = (Saved::new(2).await?, Cluster::new(3)?);
+    let trial = Trial::start(&saved, &mut cluster, false).await?;
+    wait_until_stages_are_taken(&trial).await?;
+    cluster.nodes[1].kill()?;
+    let until_adoption = async |request: StepRequest| match request.step {
+        Some(Step::Adopt(_)) => Err(Status::permission_denied("the test interrupts it")),
+        _ => trial.step(request).await,
+    };
+    let error = trial.send(until_adoption).await.unwrap_err();
+    assert!(error.to_string().contains("interrupts"), "{error}");
+
+    // The third member requests the adoption and fails. Only the first one has a stage then.
+    let sender = cluster.nodes[2].wait_for_status(TIMEOUT).await?.member_id;
+    cluster.nodes[2].kill()?;
+    cluster.nodes[1].start()?;
+    let staged = cluster.nodes[0].wait_for_status(TIMEOUT).await?.member_id;
+    wait::until("the log waits for a stage", TIMEOUT, async || {
+        let adopt = stage_request::Step::AdoptOrPassTo(staged);
+        send_as_peer(&cluster.nodes[0], sender, stage_request::Step::SealAfter(0)).await?;
+        // This transfers leadership, or fails if the second member does not lead.
+        let _ = send_as_peer(&cluster.nodes[1], sender, adopt.clone()).await;
+        let adopted = send_as_peer(&cluster.nodes[0], sender, adopt);
+        let ended = tokio::time::timeout(Duration::from_secs(1), adopted).await;
+        ensure!(ended.is_err(), "the adoption has ended with {ended:?}");
+        let status = cluster.nodes[0].wait_for_status(TIMEOUT).await?;
+        ensure!(status.commit_index < status.last_index, "all is committed");
+        Ok(())
+    })
+    .await?;
+    assert_eq!(trial.count_serving().await?, 0);
+
+    trial
+        .watched(trial.send(async |request| trial.step(request).await))
+        .await?;
+    cluster.nodes[2].start()?;
+    Ok(trial.watched(saved.check(&mut cluster)).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,4 +183,29 @@ async fn full_disks_stop_an_import_until_a_quorum_has_room() -> Outcome {
     volumes[0].leave_free(VOLUME_BYTES)?;
     trial.watched(saved.check(&mut cluster)).await?;
     Ok(cluster.nodes.iter_mut().try_for_each(Node::kill)?)
+}
+
+/// The cluster version rises only while all members run.
+async fn wait_until_stages_are_taken(trial: &Trial<'_>) -> Result<()> {
+    let open = StepRequest {
+        source: None,
+        step: Some(Step::Stage(Stage::default())),
+    };
+    wait::until("the cluster takes stages", TIMEOUT, async || {
+        Ok(trial.step(open.clone()).await?)
+    })
+    .await?;
+    Ok(())
+}
+
+async fn send_as_peer(node: &Node, from: u64, step: stage_request::Step) -> Result<()> {
+    let mut peer = Impostor::of(node, &node.wait_for_status(TIMEOUT).await?, from).await?;
+    let request = StageRequest {
+        cluster_id: peer.hello.cluster_id,
+        lineage: peer.hello.lineage,
+        to: peer.hello.to,
+        step: Some(step),
+    };
+    peer.client.stage(request).await?;
+    Ok(())
 }
