@@ -57,6 +57,8 @@ impl From<SourceError<FileError>> for SendError {
 fn remedy(status: &Status) -> &'static str {
     if status.message().contains("database space exceeded") {
         "A member's disk or the quota is full, and `raftery status` says which. Make room there. "
+    } else if status.message().contains("its disk is full") {
+        "A quorum with enough space is sufficient if --endpoints lists its members. "
     } else {
         ""
     }
@@ -86,6 +88,7 @@ mod tests {
     fn only_a_lack_of_space_is_blamed_on_the_disk() {
         let text = |cause| classify(Status::resource_exhausted(cause)).to_string();
         assert!(text("etcdserver: mvcc: database space exceeded").contains("disk or the quota"));
+        assert!(text("member 1: its disk is full").contains("--endpoints"));
         assert!(text("etcdserver: too many requests").contains("requests. Repeat"));
     }
 }
