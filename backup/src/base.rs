@@ -20,7 +20,7 @@ use crate::fault::Fault;
 use crate::format::{Bitmap, Fingerprint};
 use crate::name::{Kind, Name};
 use crate::survey::Survey;
-use crate::workplace::{Unit, Workplace};
+use crate::workplace::{ReportingReader, Unit, Workplace};
 
 /// The start of a base is read in such parts, one at a time.
 const START_PART_BYTES: u64 = 256 << 10;
@@ -283,15 +283,15 @@ impl Base {
         } else {
             SMALL_PART_BYTES
         };
-        let (parts, mut done) = (Part::split(self.object, bytes), 0);
-        let parts = self
-            .downloads
-            .read(parts, PARTS_AT_ONCE * bytes)
-            .inspect(|_| {
-                report(done);
-                done += bytes;
-            });
-        self.decrypt(parts, |input| read(&mut zstd::Decoder::new(input)?))
+        report(0);
+        let parts = Part::split(self.object, bytes);
+        self.decrypt(self.downloads.read(parts, PARTS_AT_ONCE * bytes), |input| {
+            read(&mut zstd::Decoder::new(ReportingReader {
+                input,
+                done: 0,
+                report,
+            })?)
+        })
     }
 
     fn decrypt<T>(

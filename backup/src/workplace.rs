@@ -1,6 +1,7 @@
 //! The surroundings of long work: its temporary files, its threads, and whoever is told about it.
 
 use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -33,6 +34,13 @@ pub struct Workplace {
     has_files: bool,
     /// In [`Workplace::blocking`], this lives while the caller waits.
     caller: Option<Weak<()>>,
+}
+
+/// A reader that reports its position after each read.
+pub(crate) struct ReportingReader<'a, R> {
+    pub(crate) input: R,
+    pub(crate) done: u64,
+    pub(crate) report: &'a dyn Fn(u64),
 }
 
 impl Workplace {
@@ -131,5 +139,14 @@ impl Workplace {
 
     pub(crate) fn note(&self, text: &str) {
         self.reporter.note(text);
+    }
+}
+
+impl<R: Read> Read for ReportingReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.input.read(buffer)?;
+        self.done += bytes as u64;
+        (self.report)(self.done);
+        Ok(bytes)
     }
 }

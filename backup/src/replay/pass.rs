@@ -13,7 +13,7 @@ use super::fetch::{CHANGES_AHEAD_BYTES, Fetched};
 use crate::downloads::Part;
 use crate::format;
 use crate::survey::Survey;
-use crate::workplace::{Unit, Workplace};
+use crate::workplace::{ReportingReader, Unit, Workplace};
 
 const BATCH_BYTES: usize = 256 << 10;
 const BATCHES_AHEAD: usize = 2;
@@ -197,9 +197,13 @@ impl Fetched {
         let (mut done, mut reached) = (self.base.object.bytes, self.base.revision);
         for (object, sealed) in objects.iter().zip(contents) {
             place.ensure_wanted()?;
-            report(done);
             let (name, sealed, wanted) = (object.name, sealed?, reached + 1..=self.revision);
-            let plain = downloads.bucket.keys.open(name, &sealed[..])?;
+            let input = ReportingReader {
+                input: &sealed[..],
+                done,
+                report: &report,
+            };
+            let plain = downloads.bucket.keys.open(name, input)?;
             format::read_object(name, plain, |piece| match wanted.contains(&piece.number) {
                 true => piece.into_records().try_for_each(&mut push),
                 false => Ok(()),

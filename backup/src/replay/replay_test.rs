@@ -1,7 +1,7 @@
 //! Chains in a directory, compared with a plain model.
 
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use fastrand::Rng;
 use raftery_proto::mvccpb::{Event, KeyValue};
@@ -26,6 +26,16 @@ struct Silent;
 
 impl Reporter for Silent {
     fn report(&self, _: &'static str, _: Unit, _: u64, _: u64) {}
+    fn note(&self, _: &str) {}
+}
+
+#[derive(Default)]
+struct Positions(Mutex<Vec<u64>>);
+
+impl Reporter for Positions {
+    fn report(&self, _: &'static str, _: Unit, done: u64, _: u64) {
+        self.0.lock().unwrap().push(done);
+    }
     fn note(&self, _: &str) {}
 }
 
@@ -133,6 +143,7 @@ fn frame(record: &Record) -> bytes::Bytes {
             key: record.key.clone(),
             create_revision: put.create_revision,
             version: put.version,
+            value: put.value,
             ..KeyValue::default()
         }),
         ..Event::default()
@@ -239,6 +250,27 @@ async fn a_base_that_was_damaged_before_its_compression_is_refused() -> Result<(
         .await
         .unwrap_err();
     assert!(error.to_string().contains("SHA-256"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn progress_advances_within_large_objects() -> Result<()> {
+    let mut all = writes((0..8).map(|key| (key, 1)));
+    for put in all.iter_mut().filter_map(|it| it.put.as_mut()) {
+        let mut value = vec![0; 200_000];
+        fastrand::fill(&mut value);
+        put.value = value.into();
+    }
+    let (chain, positions) = (
+        Chain::new(&all, 4, 0).await?,
+        Arc::new(Positions::default()),
+    );
+    let place = Workplace::without_files(Arc::<Positions>::clone(&positions));
+    restore(&place, chain.fetch(9).await?).await?;
+    let positions = positions.0.lock().unwrap();
+    let is_small = |step: &[u64]| (step[0]..step[0] + 200_000).contains(&step[1]);
+    assert!(positions.windows(2).all(is_small), "{positions:?}");
+    assert!(positions.last() > Some(&1_600_000));
     Ok(())
 }
 
