@@ -240,7 +240,8 @@ impl Case {
             Self::Idle => "A client renews one lease every 20 s. Syncs and bytes are a third of the disk's own counters, so they include the journal\n\
                 of the file system.".into(),
             Self::BackupRestore => format!("One member restores {megabytes} MB of random 20 kB values to a block device that allows 125 MB and 3,000 operations a second.\n\
-                Raftery reads a backup, in which a tenth of the data consists of changes after the base backup. etcd reads a snapshot of the same data.\n\
+                Raftery reads a backup in which a tenth of the keys changed after the base backup. etcd reads a snapshot of the final state.\n\
+                With `--keep-revision`, Raftery also restores the overwritten values, and reads the backup twice.\n\
                 The source and the scratch space are on an unthrottled disk. The limit is one sequential write of the values."),
             Self::LeaderKilled | Self::LeaderFrozen | Self::SlowDisk | Self::Loss | Self::GreedySmall | Self::GreedyLargeNarrow => self.fault().map_or("", FaultCase::explanation).into(),
             Self::NearZones => zones(1.5),

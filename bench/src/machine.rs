@@ -27,6 +27,9 @@ pub(crate) struct Machine {
     /// Median time to overwrite 4 KiB of a file and call `fdatasync`, in microseconds. A
     /// write-ahead log with preallocated files does the same.
     pub(crate) sync_micros: f64,
+    /// The kernel runs DAMON, which virtual machines use to give idle memory back to their host.
+    #[serde(default)]
+    pub(crate) runs_damon: bool,
 }
 
 impl Machine {
@@ -44,6 +47,7 @@ impl Machine {
             kernel: kernel.trim().to_owned(),
             file_system,
             sync_micros: measure_sync_time(directory)?.as_secs_f64() * 1e6,
+            runs_damon: runs_damon()?,
         })
     }
 
@@ -82,6 +86,12 @@ fn measure_sync_time(directory: &Path) -> Result<Duration> {
     }
     took.sort();
     Ok(took[MEASURED_SYNCS / 2])
+}
+
+fn runs_damon() -> Result<bool> {
+    let processes = std::fs::read_dir("/proc")?.flatten();
+    let mut names = processes.filter_map(|it| std::fs::read(it.path().join("comm")).ok());
+    Ok(names.any(|name| name.starts_with(b"kdamond")))
 }
 
 fn system_name(os_release: &str) -> String {

@@ -14,6 +14,19 @@ use crate::faults::settings::FaultSettings;
 use crate::faults::trial::Trial as FaultTrial;
 use crate::readings::Unit;
 
+type Row = (MeasuredQuantity, &'static str, Unit);
+
+const P50_DURING: Row = (
+    MeasuredQuantity::FaultyLatency,
+    "p50 during the fault",
+    Unit::Millis,
+);
+const P50_BEFORE: Row = (
+    MeasuredQuantity::HealthyLatency,
+    "p50 before the fault",
+    Unit::Millis,
+);
+
 impl Trial<'_> {
     pub(super) async fn fault(&mut self, case: FaultCase) -> Result<Option<PutRateTimeline>> {
         let (kind, contender) = (case.measurement_kind(), self.column.contender());
@@ -68,7 +81,7 @@ impl Trial<'_> {
 }
 
 /// The first figure selects the round that the plot shows.
-fn figures(kind: MeasurementKind) -> &'static [(MeasuredQuantity, &'static str, Unit)] {
+fn figures(kind: MeasurementKind) -> &'static [Row] {
     use MeasuredQuantity as Quantity;
     match kind {
         MeasurementKind::Recovery => &[
@@ -87,30 +100,14 @@ fn figures(kind: MeasurementKind) -> &'static [(MeasuredQuantity, &'static str, 
                 "Puts per second before the fault",
                 Unit::Rate,
             ),
-            (
-                Quantity::FaultyLatency,
-                "p50 during the fault",
-                Unit::Millis,
-            ),
-            (
-                Quantity::HealthyLatency,
-                "p50 before the fault",
-                Unit::Millis,
-            ),
+            P50_DURING,
+            P50_BEFORE,
         ],
         MeasurementKind::Stability => &[
             (Quantity::Pause, "Longest pause of writes", Unit::Millis),
             (Quantity::LeaderChanges, "Leader changes", Unit::Count),
-            (
-                Quantity::FaultyLatency,
-                "p50 during the fault",
-                Unit::Millis,
-            ),
-            (
-                Quantity::HealthyLatency,
-                "p50 before the fault",
-                Unit::Millis,
-            ),
+            P50_DURING,
+            P50_BEFORE,
         ],
         MeasurementKind::QuietClients => &[
             (Quantity::QuietPutP99, "Quiet puts: p99", Unit::Millis),

@@ -108,6 +108,11 @@ impl Trial<'_> {
         } else {
             let outcome = self.kubernetes_load(rate).await?;
             self.note("Requests per second", outcome.per_second(), Unit::Rate);
+            self.note(
+                "Client's CPU time per request",
+                outcome.load_micros(),
+                Unit::Micros,
+            );
             cost_of(&outcome)
         };
         self.note_request("Request", &cost);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use raftery_proto::etcdserverpb::RangeRequest;
+use raftery_proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use raftery_rig::launcher::Server;
 use raftery_rig::process::Process;
 
@@ -82,9 +82,18 @@ impl Trial<'_> {
                 .with_context(|| backup.last_log_lines())
         };
         wait().await?;
-        self.write_values(url, keys / 9, BACKUP_VALUE_BYTES).await?;
+        self.write_values(url, keys / 10, BACKUP_VALUE_BYTES)
+            .await?;
         wait().await?;
         drop(backup);
+        // A restore from a backup drops the history, so etcd's snapshot must not contain it either.
+        let mut connection = Connection::open(url, None).await?;
+        let header = connection.status().await?.header.unwrap_or_default();
+        let compaction = CompactionRequest {
+            revision: header.revision,
+            physical: false,
+        };
+        connection.compact(&compaction).await?;
         self.save_snapshot(source, url).await
     }
 
@@ -121,8 +130,7 @@ impl Trial<'_> {
 
     pub(super) async fn restore_backup(&mut self, source: &Path) -> Result<()> {
         const TIME: &str = "Restore time";
-        let volume = Volume::create(self.programs.directory(), self.megabytes * 3 + 2_000).await?;
-        evict(source)?;
+        let volume = self.backup_volume().await?;
         let method = match self.column {
             Column::Limit => {
                 let seconds = write_sequentially(&volume.path, 1, self.bytes()).await?;
@@ -130,18 +138,9 @@ impl Trial<'_> {
                 return Ok(());
             }
             Column::Etcd | Column::TunedEtcd => Method::Etcdutl,
-            Column::Raftery | Column::Baseline => {
-                Method::Command("backup restore ./bucket --keep-revision")
-            }
+            Column::Raftery | Column::Baseline => Method::Command("backup restore ./bucket"),
         };
-        let settings = ClusterSettings {
-            parent: &volume.path,
-            arguments: &[&self.quota_flag()],
-            ..self.settings(1)
-        };
-        let (mut cluster, cost) = self
-            .restore(settings, source, method, self.backup_keys())
-            .await?;
+        let (mut cluster, cost) = self.restore_on(&volume, source, method).await?;
         self.note(TIME, cost.seconds, Unit::Seconds);
         self.note(
             "Peak memory of the command",
@@ -167,8 +166,37 @@ impl Trial<'_> {
                 began.elapsed().as_secs_f64(),
                 Unit::Seconds,
             );
+            drop((cluster, volume));
+            let volume = self.backup_volume().await?;
+            let method = Method::Command("backup restore ./bucket --keep-revision");
+            let (_, cost) = self.restore_on(&volume, source, method).await?;
+            self.note(
+                "Restore time with `--keep-revision`",
+                cost.seconds,
+                Unit::Seconds,
+            );
         }
         Ok(())
+    }
+
+    async fn backup_volume(&self) -> Result<Volume> {
+        Volume::create(self.programs.directory(), self.megabytes * 3 + 2_000).await
+    }
+
+    async fn restore_on(
+        &self,
+        volume: &Volume,
+        source: &Path,
+        method: Method,
+    ) -> Result<(Cluster, Restored)> {
+        evict(source)?;
+        let settings = ClusterSettings {
+            parent: &volume.path,
+            arguments: &[&self.quota_flag()],
+            ..self.settings(1)
+        };
+        self.restore(settings, source, method, self.backup_keys())
+            .await
     }
 
     /// Measures from empty data directories until all members serve reads. Fails unless each has all `keys`.
@@ -207,8 +235,8 @@ impl Trial<'_> {
             wait_until_listening(&urls).await?;
             command = finish(self.raftery(source, &urls.join(","), words)?, source).await?;
         }
-        // A member that restores less than 10 MB a second is stuck.
-        let timeout = Duration::from_secs(120 + self.megabytes / 10);
+        // A member that restores less than 4 MB a second is stuck.
+        let timeout = Duration::from_secs(120 + self.megabytes / 4);
         for member in cluster.members() {
             member.wait_until_ready_within(timeout).await?;
         }
@@ -263,9 +291,8 @@ impl Trial<'_> {
         self.megabytes * 1_000_000
     }
 
-    /// The last tenth of the data overwrites some of these keys.
     fn backup_keys(&self) -> u64 {
-        self.bytes() / BACKUP_VALUE_BYTES * 9 / 10
+        self.bytes() / BACKUP_VALUE_BYTES
     }
 
     fn note_share(&mut self, title: &str, bytes: u64) {
