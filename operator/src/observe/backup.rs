@@ -56,6 +56,8 @@ pub(crate) struct BackupPod {
     pub(crate) url: Option<String>,
     pub(crate) address: Option<SocketAddr>,
     pub(crate) state: BackupPodState,
+    pub(crate) restarts: u32,
+    pub(crate) last_exit: Option<String>,
 }
 
 pub(crate) enum BackupPodState {
@@ -167,7 +169,8 @@ async fn observe_pod(objects: Objects<'_>, silence: &mut BackupSilence, pod: &Po
         container => container,
     };
     let address = ip_of(pod).and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, BACKUP_PORT)));
-    let exited = (seen.last_exit).map(|exit| BackupPodState::Failing(exit.to_string()));
+    let last_exit = seen.last_exit.map(|exit| exit.to_string());
+    let exited = last_exit.clone().map(BackupPodState::Failing);
     let state = match (container, address) {
         (Container::Started(since), Some(address)) => {
             if is_old(since) {
@@ -189,6 +192,8 @@ async fn observe_pod(objects: Objects<'_>, silence: &mut BackupSilence, pod: &Po
         url: pod.annotations().get(BACKUP_URL_ANNOTATION).cloned(),
         address,
         state: state.unwrap_or(BackupPodState::Starting),
+        restarts: seen.restarts,
+        last_exit,
     }
 }
 

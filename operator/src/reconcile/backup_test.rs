@@ -36,8 +36,10 @@ fn put_secret(world: &World, name: &str, key: &str) {
     world.api.put(&format!("{CORE}/secrets/{name}"), secret);
 }
 
-/// Reconciles as if the members were those of the model, and the backup's pod gave this report.
-async fn run(world: &mut World, model: &Model, report: Option<Value>) {
+/// Reconciles as if the members were those of the model, and the backup's pod gave this report. The report may
+/// also set the pod's `restarts`. Returns the obstacle to a restore in place.
+async fn run(world: &mut World, model: &Model, report: Option<Value>) -> Option<String> {
+    let mut unfit = None;
     for _ in 0..4 {
         world.sync().await;
         let (context, cache) = (&world.operator.context, &world.operator.cache);
@@ -70,6 +72,8 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
                     url: from_value(annotations[BACKUP_URL_ANNOTATION].clone()).unwrap(),
                     address: None,
                     state: BackupPodState::Reports(from_value(report.clone()).unwrap()),
+                    restarts: from_value(report["restarts"].clone()).unwrap_or(0),
+                    last_exit: report.get("restarts").map(|_| "OOMKilled".to_owned()),
                 }
             });
         }
@@ -80,10 +84,20 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) {
             is_custom: false,
         };
         it.backup = pass.plan_backup(&it.desired, &it.snapshot, seen, &release, inputs);
+        unfit = pass
+            .observe_restore(
+                &it.desired,
+                &it.snapshot,
+                &it.backup,
+                &release,
+                &it.template,
+            )
+            .unfit;
         Box::pin(pass.execute(&it)).await.unwrap();
         pass.publish_events().await;
         world.operator.memories.put("u1".to_owned(), pass.memory);
     }
+    unfit
 }
 
 /// Lets each phase of a stop reach its time limit.
@@ -233,6 +247,33 @@ async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
     assert_eq!(orders[1]["receipt"], "text");
     assert_eq!(orders[0]["settings"], orders[1]["settings"]);
     assert_ne!(orders[1]["settings"], orders[2]["settings"]);
+}
+
+#[tokio::test]
+async fn only_a_crash_loop_during_the_proofs_refuses_a_restore() {
+    let mut model = Model::founded(3);
+    model.ask_for_restore("id=1");
+    for (phase, restarts, is_refused) in [
+        ("Storing", 2, false),
+        ("Storing", 3, true),
+        ("Cancelled", 3, false),
+    ] {
+        let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+        let (mut patch, mut report) = (in_phase(phase), following(1, &[]));
+        let note = &mut patch["status"]["operator"]["restore"];
+        note["request"] = json!(model.spec.restore);
+        if phase == "Storing" {
+            note["order"] = json!({"id": Timestamp::now(), "storesLastWrite": true});
+        }
+        world.api.patch(DEMO, &patch);
+        report["restarts"] = json!(restarts);
+        let unfit = run(&mut world, &model, Some(report)).await;
+        assert_eq!(
+            unfit.map(|it| it.contains("OOMKilled")),
+            is_refused.then_some(true),
+            "{phase}, {restarts}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -11,6 +11,9 @@ use crate::resources::restore::{is_fenced, note_of, reset_of};
 use crate::status::{BACKUP_CURRENT, BackupInputs, with_fields};
 use crate::template::Template;
 
+/// A restore is refused once its backup pod has restarted so often.
+const RESTARTS_MAX: u32 = 3;
+
 impl Pass<'_> {
     /// The backup's pod runs `release`, and new members would get `template`.
     pub(super) fn observe_restore(
@@ -50,7 +53,8 @@ impl Pass<'_> {
                 desired,
                 backup,
                 [&release.version, &template.inputs.version],
-            ),
+            )
+            .or_else(|| crash_loop(desired, backup)),
             trouble: trouble.map(|it| it.message.clone()),
             report,
             ..seen
@@ -71,6 +75,26 @@ fn report(desired: &DesiredCluster, backup: &BackupInputs) -> Option<Report> {
         .refusal
         .map(|it| with_fields(desired, &workload.job, &it));
     Some(report)
+}
+
+/// Between its crashes, the pod reports that it is working, so no timeout for a lasting failure would end the restore.
+fn crash_loop(desired: &DesiredCluster, backup: &BackupInputs) -> Option<String> {
+    let (BackupPlan::Run(workload), seen) = backup.planned.as_ref()? else {
+        return None;
+    };
+    // Each order has a pod of its own, so earlier restarts do not count.
+    let pod = (seen.pod.as_ref())
+        .filter(|pod| workload.order.is_some() && pod.template == workload.hash(desired))?;
+    let exit = pod
+        .last_exit
+        .as_ref()
+        .filter(|_| pod.restarts >= RESTARTS_MAX)?;
+    Some(format!(
+        "the backup pod has restarted {} times, most recently after {}. If it lacks memory, raise the limit in \
+         spec.backup.resources",
+        pod.restarts,
+        with_fields(desired, &workload.job, exit)
+    ))
 }
 
 fn room(desired: &DesiredCluster, snapshot: &Snapshot, template: &Template) -> Room {

@@ -115,11 +115,17 @@ pub(crate) fn restore_problem(
     let known = previous.condition(BACKUP_CURRENT)?;
     let has_lasted = now.duration_since(known.last_transition_time.0) >= RESTORE_STALLS_AFTER;
     let is_current = known.observed_generation == Some(desired.goal.generation);
+    let fixed_target = match desired.is_restoring() {
+        true => {
+            " Its target can no longer be changed. For another target, create the cluster again with spec.bootstrap.backup."
+        }
+        false => "",
+    };
     (known.status == "False" && has_lasted && is_current).then(|| Problem {
         reason: "RestoreFailing",
         summary: known.message.clone(),
         advice: format!(
-            "The restore continues once the cause is gone; follow it with `kubectl raftery status {} -n {}`.",
+            "The restore continues once the cause is gone; follow it with `kubectl raftery status {} -n {}`.{fixed_target}",
             desired.name(),
             desired.namespace()
         ),
