@@ -387,8 +387,12 @@ pub(crate) async fn around_faults<T>(
             .filter(|it| it.id != history.id)
             .map(|it| format!("\n{it}")),
     );
+    let choose = match lost.is_empty() {
+        true => "Choose",
+        false => "Replace the object with an intact copy, or choose",
+    };
     bail!(
-        "{lost}{moment} can't be reached. Choose an earlier --revision or --time, or another --history:\n{history}{others}"
+        "{lost}{moment} can't be reached. {choose} an earlier --revision or --time, or another --history:\n{history}{others}"
     )
 }
 

@@ -55,8 +55,8 @@ pub(crate) struct InPlaceArgs {
     /// Accept the data loss without a confirmation prompt.
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// The timeout for the test restore, and again for the restore. The operator continues after
-    /// the command has timed out.
+    /// The timeout for the test restore, and again for the restore. A timeout cancels the test
+    /// restore, but not the restore.
     #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = duration("1s", "7d"))]
     pub(crate) timeout: Duration,
     #[command(flatten)]

@@ -134,6 +134,8 @@ impl Session<'_> {
                 self.follow("Proven").await
             };
             let cluster = proven.await.inspect_err(|_| is_open = false)?;
+            let cluster =
+                cluster.with_context(|| self.timed_out("Proven", "Nothing was restored"))?;
             self.ask(&cluster, self.own(&cluster)?).await
         })
         .await;
@@ -192,13 +194,16 @@ impl Session<'_> {
     async fn finish(&self) -> Result<()> {
         self.note("The restore continues if you interrupt this command.");
         let cluster = self.follow("Done").await?;
+        let cluster = cluster.with_context(|| {
+            self.timed_out("Done", "The operator continues; see status.restore")
+        })?;
         let done = self.own(&cluster)?;
         let undo = done
             .advice
             .as_deref()
             .unwrap_or("The old data was discarded, so this cannot be undone.");
         self.say(&format!("{cluster}: {}. {undo}", done.message))?;
-        self.note("Waiting until the cluster is ready and its backup is current.");
+        self.note("Clients are served. Waiting until all members are ready and a new base backup is stored.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
             let holds = |name| cluster.condition(name, "True").is_some();
             let serves = holds("Ready") || (holds("Writable") && lacks_member(cluster));
@@ -270,8 +275,8 @@ impl Session<'_> {
         })
     }
 
-    /// Shows the progress up to a phase.
-    async fn follow(&self, goal: &str) -> Result<RaftCluster> {
+    /// Shows the progress up to a phase. Returns `None` after `--timeout`.
+    async fn follow(&self, goal: &str) -> Result<Option<RaftCluster>> {
         let reached = self.poll(self.args.timeout, async |cluster| {
             // The operator rebuilds a lost status.
             if cluster.status.restore.is_none() {
@@ -291,6 +296,10 @@ impl Session<'_> {
             if let Some(progress) = &own.progress {
                 self.note(&format!("  {progress}"));
             }
+            let backup = cluster.condition("BackupCurrent", "False");
+            if let Some(failing) = backup.filter(|it| it.reason == "PodFailing") {
+                self.note(&format!("Warning: {failing}"));
+            }
             if let Some(stalled) = cluster
                 .condition("Stalled", "True")
                 .filter(|_| !own.keeps_old_data())
@@ -299,13 +308,12 @@ impl Session<'_> {
             }
             Ok(false)
         });
-        reached.await?.with_context(|| {
-            let waited = humantime::format_duration(self.args.timeout);
-            format!(
-                "its phase is not {goal} after {waited} (--timeout). The operator continues; see \
-                 status.restore"
-            )
-        })
+        reached.await
+    }
+
+    fn timed_out(&self, goal: &str, outcome: &str) -> String {
+        let waited = humantime::format_duration(self.args.timeout);
+        format!("its phase is not {goal} after {waited} (--timeout). {outcome}")
     }
 
     /// Returns the first RaftCluster that passes the check, or `None` after the time limit.

@@ -17,7 +17,8 @@ use crate::mock::{CLUSTERS, complaint, printed, serve, with_kubeconfig};
 const EARLIER: &str = "aa,revision=5";
 
 /// The restore has the first phase at the start, and the next one after each patch. An empty phase
-/// is a patch that a GitOps tool has reverted, and at `Proving` the user presses Ctrl-C.
+/// is a patch that a GitOps tool has reverted, and at `Proving` the user presses Ctrl-C unless
+/// there is a timeout.
 /// Returns the annotations without their `id`.
 async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<String>)> {
     let values = Arc::new(Mutex::new(vec![EARLIER.to_owned()]));
@@ -28,12 +29,18 @@ async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<
             .iter()
             .zip(phases)
             .rfind(|(_, phase)| !phase.is_empty());
+        let backup = match taken {
+            Some((_, &"Proving")) => json!({
+                "type": "BackupCurrent", "status": "False", "reason": "PodFailing", "message": "OOMKilled",
+            }),
+            _ => json!({"type": "BackupCurrent", "status": "True"}),
+        };
         Json(json!({"items": [{
             "metadata": {"name": "demo", "namespace": "shop"},
             "status": {
                 "observedGeneration": 0, "lineage": "aa", "leader": "demo-0",
                 "defaults": {"backup": {"url": "s3://b/shop/demo"}},
-                "conditions": [{"type": "Ready", "status": "True"}, {"type": "BackupCurrent", "status": "True"}],
+                "conditions": [{"type": "Ready", "status": "True"}, backup],
                 "restore": taken.map(|(value, phase)| status(value, phase)),
             },
         }]}))
@@ -55,7 +62,7 @@ async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<
     let (mut command, _kubeconfig) = with_kubeconfig(&server, &words)?;
     command.stdin(Stdio::null()).kill_on_drop(true);
     let child = (command.stdout(Stdio::piped()).stderr(Stdio::piped())).spawn()?;
-    if phases.contains(&"Proving") {
+    if phases.contains(&"Proving") && !options.contains("--timeout") {
         while values.lock().await.len() < 2 {
             sleep(Duration::from_millis(10)).await;
         }
@@ -119,6 +126,18 @@ async fn without_consent_the_trial_is_withdrawn() -> Result<()> {
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert_eq!(values, ["aa,dry-run", "aa,cancel"]);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_timeout_cancels_the_test_restore_and_shows_the_failing_pod() -> Result<()> {
+    let (output, values) = restore("--yes --timeout 3s", &["", "Proving", "Cancelled"]).await?;
+    let error = complaint(output)?;
+    assert!(
+        error.contains("OOMKilled") && error.contains("Nothing was restored"),
+        "{error}"
+    );
+    assert_eq!(values, ["aa,dry-run", "aa,cancel"]);
     Ok(())
 }
 
