@@ -168,6 +168,23 @@ async fn a_staged_import_of_c476c8a_opens_whole() -> Outcome {
     Ok(check_opens_whole(&mut Sample::unpack("c476c8a/quotas", 1).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_a4eb949_opens_whole() -> Outcome {
+    let mut sample = Sample::unpack("a4eb949/packed", 3).await?;
+    check_snapshot(&sample).await?;
+    Ok(check_opens_whole(&mut sample).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_a4eb949_keeps_passwords_and_rights() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("a4eb949/users", 3).await?).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_member_of_a4eb949_keeps_its_quotas() -> Outcome {
+    Ok(check_opens_whole(&mut Sample::unpack("a4eb949/quotas", 1).await?).await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

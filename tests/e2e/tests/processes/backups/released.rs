@@ -43,6 +43,11 @@ async fn a_backup_of_2722d14_with_a_restore_is_continued() -> Outcome {
     Ok(check("2722d14/backup-restored").await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_a4eb949_with_a_restore_is_continued() -> Outcome {
+    Ok(check("a4eb949/backup-restored").await?)
+}
+
 async fn check(sample: &str) -> Result<()> {
     let backup = Backup::in_directory()?;
     let archive = checkout(&format!("tests/releases/{sample}.tar.gz"));
