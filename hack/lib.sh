@@ -209,6 +209,9 @@ host_triple() { rustc -vV | sed -n 's/^host: //p'; }
 
 # The linker is named without its path, so that checkouts can share compiled libraries.
 export PATH=$ROOT/hack/bin:$PATH "CARGO_TARGET_${HOSTTYPE^^}_UNKNOWN_LINUX_GNU_LINKER=raftery-linker"
+export RUSTC_WORKSPACE_WRAPPER=${RUSTC_WORKSPACE_WRAPPER:-raftery-rustc}
+# With huge pages, the allocator of rustc causes fewer page faults.
+if [ -d /sys/kernel/mm/transparent_hugepage ]; then export MALLOC_CONF=${MALLOC_CONF:-thp:always,metadata_thp:always}; fi
 
 # static_twin PROGRAM: prints the path of what hack/bin/raftery-linker has linked beside a program in Cargo's directory.
 static_twin() {

@@ -174,7 +174,7 @@ struct ServedPorts {
 
 impl ServedPorts {
     fn add(&mut self, port: &Port<'_, ServiceRouter>, metrics: &Metrics) -> Result<(), RunError> {
-        let files = port.serve(metrics, &mut self.tasks, &self.stop_signal)?;
+        let files = ServiceRouter::serve(port, metrics, &mut self.tasks, &self.stop_signal)?;
         self.socket_files.extend(files);
         Ok(())
     }

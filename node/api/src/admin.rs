@@ -136,6 +136,7 @@ fn parse_urls(urls: &[String]) -> Result<Vec<String>, Status> {
 
 #[tonic::async_trait]
 impl Admin for AdminService {
+    #[inline]
     async fn status(
         &self,
         _request: Request<pb::StatusRequest>,
@@ -145,6 +146,7 @@ impl Admin for AdminService {
         Ok(Response::new(response))
     }
 
+    #[inline]
     async fn request_certificate(
         &self,
         request: Request<pb::RequestCertificateRequest>,
@@ -162,6 +164,7 @@ impl Admin for AdminService {
         }))
     }
 
+    #[inline]
     async fn install_certificate(
         &self,
         request: Request<pb::InstallCertificateRequest>,
@@ -171,6 +174,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::InstallCertificateResponse {}))
     }
 
+    #[inline]
     async fn assign(
         &self,
         request: Request<pb::AssignRequest>,
@@ -190,6 +194,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::AssignResponse {}))
     }
 
+    #[inline]
     async fn recover(
         &self,
         request: Request<pb::RecoverRequest>,
@@ -207,6 +212,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::RecoverResponse {}))
     }
 
+    #[inline]
     async fn end_lineage(
         &self,
         request: Request<pb::EndLineageRequest>,
@@ -217,6 +223,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::EndLineageResponse {}))
     }
 
+    #[inline]
     async fn compare(
         &self,
         request: Request<pb::CompareRequest>,
@@ -234,6 +241,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::CompareResponse {}))
     }
 
+    #[inline]
     async fn add_learner(
         &self,
         request: Request<pb::AddLearnerRequest>,
@@ -265,6 +273,7 @@ impl Admin for AdminService {
             .await
     }
 
+    #[inline]
     async fn promote(
         &self,
         request: Request<pb::PromoteRequest>,
@@ -283,6 +292,7 @@ impl Admin for AdminService {
         .await
     }
 
+    #[inline]
     async fn remove(
         &self,
         request: Request<pb::RemoveRequest>,
@@ -301,6 +311,7 @@ impl Admin for AdminService {
         .await
     }
 
+    #[inline]
     async fn swap(
         &self,
         request: Request<pb::SwapRequest>,
@@ -324,6 +335,7 @@ impl Admin for AdminService {
             .await
     }
 
+    #[inline]
     async fn transfer(
         &self,
         request: Request<pb::TransferRequest>,
@@ -347,6 +359,7 @@ impl Admin for AdminService {
         }))
     }
 
+    #[inline]
     async fn open(
         &self,
         _request: Request<pb::OpenRequest>,
@@ -361,6 +374,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::OpenResponse {}))
     }
 
+    #[inline]
     async fn declare_users(
         &self,
         request: Request<pb::DeclareUsersRequest>,
@@ -373,6 +387,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::DeclareUsersResponse {}))
     }
 
+    #[inline]
     async fn await_import(
         &self,
         _request: Request<pb::AwaitImportRequest>,
@@ -387,6 +402,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::AwaitImportResponse {}))
     }
 
+    #[inline]
     async fn configure(
         &self,
         request: Request<pb::ConfigureRequest>,
@@ -415,6 +431,7 @@ impl Admin for AdminService {
         Ok(Response::new(pb::ConfigureResponse {}))
     }
 
+    #[inline]
     async fn ledger(
         &self,
         request: Request<pb::LedgerRequest>,

@@ -100,6 +100,7 @@ struct Terms<'a> {
 
 impl Entrance {
     /// Creates the entrance of a node. `http` answers all paths without a row.
+    #[inline]
     pub(crate) fn new(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>, http: Router) -> Self {
         MemoryPlan::new(handle.config()).log(handle.config());
         let (memory, metrics) = (handle.client_memory(), handle.metrics());

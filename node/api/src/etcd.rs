@@ -69,6 +69,7 @@ pub(crate) struct EtcdServices {
 
 impl EtcdServices {
     /// `member` deletes the keys of locks whose calls have failed.
+    #[inline]
     pub(crate) fn new(member: &Client, logins: Arc<Logins>, sources: insight::Sources) -> Self {
         let handle = member.handle();
         let unread = UnreadAnswers(handle.client_memory().pool(MemoryUse::UnreadAnswers));
@@ -78,9 +79,7 @@ impl EtcdServices {
             .max_decoding_message_size(message_bytes_max)
             .max_encoding_message_size(ANSWER_BYTES_MAX);
         let cluster = ClusterServer::new(cluster::ClusterService::new(handle.clone()));
-        let lease = LeaseServer::new(lease::LeaseService(unread.clone()))
-            .max_decoding_message_size(LEASE_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(ANSWER_BYTES_MAX);
+        let leases = lease_routes(unread.clone());
         let contests = contest::Contests::new(member.clone());
         let locks = LockServer::new(lock::LockService(contests.clone()))
             .max_decoding_message_size(message_bytes_max);
@@ -93,8 +92,8 @@ impl EtcdServices {
         let maintenance = maintenance::MaintenanceService::new(handle.clone());
         let import = ImportServer::new(import::ImportService(handle.clone()))
             .max_decoding_message_size(COMMAND_BYTES_MAX);
-        let others = Routes::new(cluster)
-            .add_service(lease)
+        let others = leases
+            .add_service(cluster)
             .add_service(MaintenanceServer::new(maintenance))
             .add_service(import)
             .add_service(insight)
@@ -130,6 +129,14 @@ impl EtcdServices {
         };
         answer
     }
+}
+
+/// Builds the routes of the lease service. Renewals are frequent, so this function is not `#[inline]`.
+fn lease_routes(unread: UnreadAnswers) -> Routes {
+    let leases = LeaseServer::new(lease::LeaseService(unread))
+        .max_decoding_message_size(LEASE_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    Routes::new(leases)
 }
 
 /// Returns the client of a call.

@@ -58,11 +58,13 @@ const LEDGER_BATCHES_DEFAULT: usize = 1_000;
 const LEDGER_BATCHES_MAX: usize = 10_000;
 
 /// The HTTP endpoints of the client port, which also serves gRPC.
+#[inline]
 pub(crate) fn client_routes(handle: Handle, tls: NodeTls) -> Router {
     metrics_router(handle, tls).route("/version", on(CHECK, version))
 }
 
 /// Builds the metrics port. Must be called in a Tokio runtime.
+#[inline]
 pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
     LazyLock::force(&metrics::STARTED_UNIX_S);
     let unread = UnreadAnswers::for_ledger(&handle);
@@ -81,6 +83,7 @@ pub fn metrics_router(handle: Handle, tls: NodeTls) -> Router {
 }
 
 /// Builds the probe port. Its connections always give way to new ones, so scrapers can't keep probes out.
+#[inline]
 pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
     let livez = |State(handle): State<Handle>| async move { probe_response(handle.is_alive()) };
     let (check, own_tls) = (Arc::new(SharedResult::default()), tls.clone());

@@ -8,6 +8,9 @@
 //! client ── server ── router ─┬──────────┬─ entrance ── etcd's services ──> Client
 //!                             └── json ──┘
 //! ```
+//!
+//! `#[inline]` marks the services and routes that are not busy under load. Such functions, and the generic code that
+//! they use, are compiled in the crate that calls them. The development build does not optimise that crate.
 
 mod admin;
 mod entrance;
@@ -59,12 +62,14 @@ pub use self::server::tls::{NodeTls, PortTls};
 /// Builds the client port: etcd's services and gRPC health checks, and the JSON gateway and the HTTP endpoints unless
 /// these have [a port of their own](ServiceRouter::for_http_port). Like the other functions for ports, it must be
 /// called in a Tokio runtime.
+#[inline]
 pub fn client_service_router(handle: Handle, tls: NodeTls, jwt: Option<JwtKeys>) -> ServiceRouter {
     let http = client_http_router(handle.clone(), tls.clone());
     ServiceRouter::for_clients(Entrance::new(handle, tls, jwt, http))
 }
 
 /// Builds the HTTP endpoints for clients, apart from the JSON gateway.
+#[inline]
 fn client_http_router(handle: Handle, tls: NodeTls) -> Router {
     http::client_routes(handle, tls).fallback(unknown_path)
 }
@@ -84,6 +89,7 @@ pub fn peer_router(handle: Handle, bootstrap: BootstrapInfo) -> Router {
 }
 
 /// Builds the admin port. Its TLS handshake decides who may call.
+#[inline]
 pub fn admin_router(handle: Handle, tls: NodeTls) -> Router {
     let memory = RequestMemory(handle.client_memory().pool(MemoryUse::AdminRequests));
     Routes::new(AdminServer::new(admin::AdminService::new(handle, tls)))

@@ -10,13 +10,17 @@ use futures::FutureExt;
 use futures::future::Either;
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::ConnectionMemory;
+use raftery_replica::metrics::Metrics;
 use raftery_tls::Remote;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use crate::entrance::{Call, Entrance};
 use crate::json::{Gateway, may_call_grpc};
 use crate::methods::Method;
 use crate::server::Services;
+use crate::server::listen::{ListenError, Port, SocketFile};
 use crate::unknown_path;
 
 /// The services of one port. All ports use this type, so that the HTTP server is compiled only once.
@@ -73,6 +77,19 @@ impl ServiceRouter {
             clients.protocols = Protocols::Http;
         }
         services
+    }
+
+    /// Calls [`Port::serve`]. This function is not generic, so the HTTP server is compiled and optimised in this crate.
+    ///
+    /// # Errors
+    /// As for [`Port::serve`].
+    pub fn serve(
+        port: &Port<'_, Self>,
+        metrics: &Metrics,
+        tasks: &mut JoinSet<()>,
+        stop: &CancellationToken,
+    ) -> Result<Vec<SocketFile>, ListenError> {
+        port.serve(metrics, tasks, stop)
     }
 }
 

@@ -63,6 +63,7 @@ fn proto_permission(permission: &Permission) -> authpb::Permission {
 
 #[tonic::async_trait]
 impl Auth for AuthService {
+    #[inline]
     async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
@@ -77,6 +78,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
+    #[inline]
     async fn user_add(
         &self,
         request: Request<pb::AuthUserAddRequest>,
@@ -87,6 +89,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
+    #[inline]
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
@@ -97,6 +100,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
+    #[inline]
     async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
@@ -106,6 +110,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
+    #[inline]
     async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
@@ -115,6 +120,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
+    #[inline]
     async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
@@ -124,6 +130,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
+    #[inline]
     async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
@@ -133,6 +140,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
+    #[inline]
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
@@ -142,6 +150,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
+    #[inline]
     async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
@@ -151,6 +160,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
+    #[inline]
     async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
@@ -160,6 +170,7 @@ impl Auth for AuthService {
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
+    #[inline]
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
@@ -172,6 +183,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
@@ -198,6 +210,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn auth_status(
         &self,
         request: Request<pb::AuthStatusRequest>,
@@ -210,6 +223,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn user_get(
         &self,
         request: Request<pb::AuthUserGetRequest>,
@@ -223,6 +237,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn user_list(
         &self,
         request: Request<pb::AuthUserListRequest>,
@@ -234,6 +249,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn role_get(
         &self,
         request: Request<pb::AuthRoleGetRequest>,
@@ -258,6 +274,7 @@ impl Auth for AuthService {
         }))
     }
 
+    #[inline]
     async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,

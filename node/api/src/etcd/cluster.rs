@@ -96,6 +96,7 @@ impl Cluster for ClusterService {
     /// once it has caught up. A voter without data would raise the quorum but could not contribute to
     /// it. The answer calls the member what the client asked for, since scripts look at that. The member
     /// list calls it a learner until it votes, since clients choose their endpoints by that.
+    #[inline]
     async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
@@ -125,6 +126,7 @@ impl Cluster for ClusterService {
         }))
     }
 
+    #[inline]
     async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
@@ -142,6 +144,7 @@ impl Cluster for ClusterService {
         }))
     }
 
+    #[inline]
     async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
@@ -159,6 +162,7 @@ impl Cluster for ClusterService {
         }))
     }
 
+    #[inline]
     async fn member_list(
         &self,
         request: Request<pb::MemberListRequest>,
@@ -173,6 +177,7 @@ impl Cluster for ClusterService {
         }))
     }
 
+    #[inline]
     async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,

@@ -41,6 +41,7 @@ impl Election for ElectionService {
     type ObserveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaderResponse, Status>> + Send>>;
 
     /// Waits until the client leads.
+    #[inline]
     async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,
@@ -65,6 +66,7 @@ impl Election for ElectionService {
         }))
     }
 
+    #[inline]
     async fn proclaim(
         &self,
         request: Request<pb::ProclaimRequest>,
@@ -81,6 +83,7 @@ impl Election for ElectionService {
         }))
     }
 
+    #[inline]
     async fn leader(
         &self,
         request: Request<pb::LeaderRequest>,
@@ -94,6 +97,7 @@ impl Election for ElectionService {
     }
 
     /// Sends the leader's value, whenever it or the leader changes. May omit values that were replaced soon.
+    #[inline]
     async fn observe(
         &self,
         request: Request<pb::LeaderRequest>,
@@ -115,6 +119,7 @@ impl Election for ElectionService {
         ))
     }
 
+    #[inline]
     async fn resign(
         &self,
         request: Request<pb::ResignRequest>,

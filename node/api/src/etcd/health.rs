@@ -40,6 +40,7 @@ struct HealthListResponse {
 }
 
 /// Builds the route of `List`, which tonic-health lacks. As in etcd, it names only the whole server.
+#[inline]
 pub(crate) fn list_route(handle: Handle) -> Router {
     let list = tower::service_fn(move |_: Request<()>| {
         let statuses = [(String::new(), health_response(serving_status(&handle)))].into();
@@ -79,6 +80,7 @@ fn status_changes(handle: Handle) -> impl Stream<Item = ServingStatus> {
 
 #[tonic::async_trait]
 impl Health for HealthService {
+    #[inline]
     async fn check(
         &self,
         request: Request<HealthCheckRequest>,
@@ -91,6 +93,7 @@ impl Health for HealthService {
 
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
+    #[inline]
     async fn watch(
         &self,
         request: Request<HealthCheckRequest>,

@@ -21,6 +21,7 @@ pub(crate) struct ImportService(pub(crate) Handle);
 
 #[tonic::async_trait]
 impl Import for ImportService {
+    #[inline]
     async fn step(
         &self,
         request: Request<pb::StepRequest>,
@@ -45,6 +46,7 @@ impl Import for ImportService {
         result.map(Response::new)
     }
 
+    #[inline]
     async fn r#move(
         &self,
         request: Request<pb::MoveRequest>,

@@ -58,6 +58,7 @@ impl Sources {
 
 #[tonic::async_trait]
 impl Insight for InsightService {
+    #[inline]
     async fn member(
         &self,
         request: Request<pb::MemberRequest>,
@@ -67,6 +68,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || member).await
     }
 
+    #[inline]
     async fn windows(
         &self,
         request: Request<pb::WindowsRequest>,
@@ -76,6 +78,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || windows).await
     }
 
+    #[inline]
     async fn batch(
         &self,
         request: Request<pb::BatchRequest>,
@@ -85,6 +88,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || pb::BatchResponse { json }).await
     }
 
+    #[inline]
     async fn served(
         &self,
         request: Request<pb::ServedRequest>,
@@ -93,6 +97,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || served).await
     }
 
+    #[inline]
     async fn position(
         &self,
         request: Request<pb::PositionRequest>,
@@ -103,6 +108,7 @@ impl Insight for InsightService {
         Ok(Response::new(pb::LogPosition { index, leadership }))
     }
 
+    #[inline]
     async fn usage(
         &self,
         request: Request<pb::UsageRequest>,
@@ -124,6 +130,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || response).await
     }
 
+    #[inline]
     async fn versions(
         &self,
         request: Request<pb::VersionsRequest>,
@@ -143,6 +150,7 @@ impl Insight for InsightService {
         }))
     }
 
+    #[inline]
     async fn locks(
         &self,
         request: Request<pb::LocksRequest>,
@@ -165,6 +173,7 @@ impl Insight for InsightService {
         .await
     }
 
+    #[inline]
     async fn keys(
         &self,
         request: Request<pb::KeysRequest>,
@@ -189,6 +198,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || response).await
     }
 
+    #[inline]
     async fn requests(
         &self,
         request: Request<pb::RequestsRequest>,
@@ -202,6 +212,7 @@ impl Insight for InsightService {
         respond(&self.0, None, move || response).await
     }
 
+    #[inline]
     async fn clients(
         &self,
         request: Request<pb::ClientsRequest>,

@@ -15,6 +15,7 @@ pub(crate) struct LockService(pub(crate) Contests);
 #[tonic::async_trait]
 impl Lock for LockService {
     /// Waits until the client owns the lock. The lock ends with its lease, or when its key is deleted.
+    #[inline]
     async fn lock(
         &self,
         request: Request<pb::LockRequest>,
@@ -32,6 +33,7 @@ impl Lock for LockService {
         }))
     }
 
+    #[inline]
     async fn unlock(
         &self,
         request: Request<pb::UnlockRequest>,

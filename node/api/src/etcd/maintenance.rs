@@ -80,6 +80,7 @@ impl Maintenance for MaintenanceService {
 
     /// Lists, raises and ends alarms. The alarm NOSPACE that a member has reported ends by itself once the
     /// member has space; until then, ending it has no lasting effect.
+    #[inline]
     async fn alarm(
         &self,
         request: Request<pb::AlarmRequest>,
@@ -99,6 +100,7 @@ impl Maintenance for MaintenanceService {
 
     /// Answers at any time, from memory: kube-apiserver reads the version here, and people call this
     /// when nothing else works.
+    #[inline]
     async fn status(
         &self,
         _request: Request<pb::StatusRequest>,
@@ -141,6 +143,7 @@ impl Maintenance for MaintenanceService {
     }
 
     /// Does nothing: the store frees space by itself. Some people call this regularly.
+    #[inline]
     async fn defragment(
         &self,
         _request: Request<pb::DefragmentRequest>,
@@ -152,6 +155,7 @@ impl Maintenance for MaintenanceService {
 
     /// etcd hashes its whole database file here. Raftery has no such file and answers with the hash of
     /// all keys and their history, which is also the same on every member.
+    #[inline]
     async fn hash(
         &self,
         request: Request<pb::HashRequest>,
@@ -163,6 +167,7 @@ impl Maintenance for MaintenanceService {
         }))
     }
 
+    #[inline]
     async fn hash_kv(
         &self,
         request: Request<pb::HashKvRequest>,
@@ -177,6 +182,7 @@ impl Maintenance for MaintenanceService {
         }))
     }
 
+    #[inline]
     async fn snapshot(
         &self,
         request: Request<pb::SnapshotRequest>,
@@ -195,6 +201,7 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(responses.boxed()))
     }
 
+    #[inline]
     async fn move_leader(
         &self,
         request: Request<pb::MoveLeaderRequest>,
@@ -214,6 +221,7 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))
     }
 
+    #[inline]
     async fn downgrade(
         &self,
         request: Request<pb::DowngradeRequest>,

@@ -17,6 +17,7 @@ pub(super) struct QuotasService(pub(super) UnreadAnswers);
 
 #[tonic::async_trait]
 impl Quotas for QuotasService {
+    #[inline]
     async fn list(
         &self,
         request: Request<pb::ListRequest>,
@@ -28,6 +29,7 @@ impl Quotas for QuotasService {
         respond(&self.0, None, move || report).await
     }
 
+    #[inline]
     async fn set(
         &self,
         request: Request<pb::Rule>,
@@ -36,6 +38,7 @@ impl Quotas for QuotasService {
         change(&client, QuotaChange::Set(decode_rule(rule))).await
     }
 
+    #[inline]
     async fn delete(
         &self,
         request: Request<pb::DeleteRequest>,
