@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # Targets share the build and its outputs: in `make -j dist push`, push must wait.
 .NOTPARALLEL:
-.PHONY: help run demo demo-down check test test-unit sim mutants soak bench promises faults verify advisories fix crds docs image dist push devcluster-up devcluster-down
+.PHONY: help run demo demo-down check test test-all test-unit sim mutants soak bench promises faults verify advisories fix crds docs image dist push devcluster-up devcluster-down
 
 help: ## list all commands
 	@echo "Raftery: an etcd-compatible Raft cluster for Kubernetes that judges its own members."
@@ -26,10 +26,13 @@ demo-down: devcluster-down ## remove the cluster that demo started
 check: ## for each commit: formatting, lints, and the quick tests of what has changed; BASE=COMMIT compares with it
 	@BASE="$(BASE)" hack/check.sh
 
-test: ## run every test that this machine allows, and list the others; DEPTH=full adds those that take minutes
+test: ## before each push: test every part of the product in a few minutes, without root
 	@hack/test.sh
 
-test-unit: ## run only unit tests, simulations and deliberate defects
+test-all: ## run all tests of CI, also those on Kubernetes, which use sudo; the same as DEPTH=full make test
+	@DEPTH=$(if $(filter rest,$(DEPTH)),rest,full) hack/test.sh
+
+test-unit: ## run only the unit tests and short simulations; DEPTH=full adds the long ones
 	@hack/test.sh unit
 
 sim: ## simulate clusters with faults, with new seeds for FOR=180 seconds; SEED=n repeats one run

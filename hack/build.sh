@@ -16,7 +16,7 @@ if [ "${1:-}" = --static ]; then
   programs+=/static static=1
   [ $# -gt 0 ] || set -- raftery-node raftery-operator raftery
 fi
-[ $# -gt 0 ] || set -- raftery-node raftery-operator raftery slowfs demo connect
+[ $# -gt 0 ] || set -- raftery-node raftery-operator raftery raftery-playground slowfs demo connect
 # Only the etcd client of the tests needs it.
 if [[ " $* " =~ \ (demo|connect)\  ]]; then provide protoc; fi
 # Always build with --workspace. Other selections of packages enable other features of dependencies,

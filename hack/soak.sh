@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs the cases of tests/table.toml, which take too long for `make test`, one after the other. Continues after a
-# failure, remembers each result in the cache, and ends with a summary.
+# failure, records each result in tests/soak-results.tsv, and ends with a summary.
 #
 #   CASE="NAME..."  runs only these cases
 #   BUDGET=MINUTES  runs the cases that have not run for the longest time, as far as they are expected to fit
@@ -107,7 +107,7 @@ backup-walks() {
 
 # Simulates how blank nodes agree on founders, with twenty times as many seeds.
 founders() {
-  RAFTERY_SOAK=1 step "simulated first starts" "${cargo_tests[@]}" --bin raftery-node -- simulation_test
+  RAFTERY_SOAK=1 step "simulated first starts" "${cargo_tests[@]}" --lib -- simulation_test
   grep -E 'ok\. [1-9][0-9]* passed' "$STEP_LOG" || die "founders: the tests didn't run"
 }
 
@@ -265,23 +265,23 @@ finish() {
   "$RAFTERY_DEVCLUSTER/down" || status=1
   printf '\nCases of commit %s:\n' "$commit"
   printf '%s\n' "${summary[@]}"
-  say "results of all runs: $results; logs: $LOG_DIR"
+  say "latest results, to commit: $results; logs: $LOG_DIR"
   say "$passed passed, $failed failed"
   exit $((status != 0 || failed != 0))
 }
 
 [[ ${BUDGET:-1} =~ ^[1-9][0-9]*$ && $* =~ ^(list)?$ ]] || die 'usage: [CASE="NAME..."] [BUDGET=MINUTES] soak.sh [list]'
 provide python
-# Each line has the name of a case, its result, the commit, the Unix time of its end, and its seconds.
-results=$RAFTERY_CACHE/soak/results.tsv
-if [ "${1:-}" = list ]; then table results "$results"; exit; fi
-plan=$(table plan "$results" ${BUDGET:+--stalest-first} --cases="${CASE:-}")
-commit=$(git describe --always --dirty --exclude '*' 2> /dev/null || say unknown)
+results=tests/soak-results.tsv
+if [ "${1:-}" = list ]; then table results; exit; fi
+plan=$(table plan ${BUDGET:+--stalest-first} --cases="${CASE:-}")
+commit=$(git rev-parse --short=8 HEAD 2> /dev/null || say unknown)
+# The results of an earlier run are no change to what is tested.
+[ -z "$(git status --porcelain -- . ":!$results" 2> /dev/null)" ] || commit+=-dirty
 passed=0 failed=0 running= summary=()
 
 # The logs of cases that don't run now are kept.
 start_log soak/preparation
-mkdir -p "${results%/*}"
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
 export RAFTERY_DEVCLUSTER_NAME=soak
 trap finish EXIT
@@ -310,7 +310,7 @@ while read -r -u 3 name expected; do
   set +m
   if wait $running; then result=passed passed=$((passed + 1)); else result=FAILED failed=$((failed + 1)); fi
   running=
-  printf '%s\t%s\t%s\t%d\t%d\n' "$name" $result "$commit" $EPOCHSECONDS $((SECONDS - began)) >> "$results"
+  table record "$name" $result "$commit" $((SECONDS - began))
   summary+=("$result       $name, in $(((SECONDS - began) / 60)) min $(((SECONDS - began) % 60)) s")
   if [ $result = FAILED ]; then "$RAFTERY_DEVCLUSTER/down" || true; fi
 done 3<<< "$plan"

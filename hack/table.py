@@ -5,16 +5,18 @@ import json
 import re
 import shlex
 import sys
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NoReturn
 
+import soak_record
 import tomllib
+from soak_record import Result
 
 TABLE = Path(__file__).parent.parent / "tests/table.toml"
+# The depth "rest" has the tests that "ci" adds to "test".
 WHEN = ("check", "test", "ci", "soak")
 SUITES = ("unit", "processes", "kubernetes")
 # The weights that the runner of each list of scripts supports.
@@ -30,6 +32,8 @@ WEIGHTS: dict[str, dict[str, object]] = {
     "busy": {"threads-required": 5, "priority": -10},
     "alone": {"threads-required": "num-test-threads", "priority": -20},
     "quiet": {"threads-required": 2, "priority": -30},
+    # These tests may get almost no CPU time for minutes.
+    "background": {"slow-timeout": {"period": "10m", "terminate-after": 6}},
 }
 # The long process tests all start at once and each causes some load, so only five of them run at a time.
 EARLY: dict[str, dict[str, object]] = {
@@ -94,6 +98,7 @@ class Row:
 
     tests: str = ""
     binary: str = ""
+    other_than: str = ""
     when: str = "check"
     reason: str = ""
     needs: str = ""
@@ -103,23 +108,35 @@ class Row:
     promise: bool = False
 
     def matches(self, test: Test) -> bool:
-        patterns = self.tests.split() or [""]
-        return fnmatchcase(test.binary, self.binary or "*") and any(
-            test.name.startswith(pattern) if "::" in pattern else pattern in test.name for pattern in patterns
-        )
+        def any_matches(patterns: list[str]) -> bool:
+            return any(test.name.startswith(it) if "::" in it else it in test.name for it in patterns)
+
+        is_named = any_matches(self.tests.split() or [""]) and not any_matches(self.other_than.split())
+        return is_named and fnmatchcase(test.binary, self.binary or "*")
 
     def filterset(self) -> str:
         """Returns the same condition as `matches`, in nextest's language."""
-        patterns = "|".join("^" + pattern if "::" in pattern else pattern for pattern in self.tests.split())
-        parts = [self.binary and f"binary_id({self.binary})", patterns and f"test(/{patterns}/)"]
+
+        def named(patterns: str) -> str:
+            return "test(/{}/)".format("|".join("^" + it if "::" in it else it for it in patterns.split()))
+
+        parts = [
+            self.binary and f"binary_id({self.binary})",
+            self.tests and named(self.tests),
+            self.other_than and f"not {named(self.other_than)}",
+        ]
         return " and ".join(filter(None, parts))
+
+    def is_later(self, than: str) -> bool:
+        """`make test` runs the same tests on every machine and for every user, so it runs none that has needs."""
+        return is_later(self.when, than) or (bool(self.needs) and is_later("ci", than))
 
 
 @dataclass(frozen=True)
 class Script:
     name: str
     run: str
-    when: str = "test"
+    when: str = "ci"
     needs: str = ""
     weight: str = "light"
 
@@ -134,16 +151,6 @@ class Case:
     minutes: int = 0
 
 
-@dataclass(frozen=True)
-class Result:
-    """The latest run of a soak case."""
-
-    outcome: str
-    commit: str
-    ended: int
-    seconds: int
-
-
 def fail(*problems: str) -> NoReturn:
     sys.exit("\n".join(f"error: tests/table.toml: {problem}" for problem in problems))
 
@@ -156,11 +163,10 @@ def is_later(when: str, than: str) -> bool:
     return WHEN.index(when) > WHEN.index(than)
 
 
-def read_results(path: Path) -> dict[str, Result]:
-    """Returns the latest result of each case. Skips a line that a crash has left incomplete."""
-    text = path.read_text() if path.exists() else ""
-    lines = re.findall(r"^(\S+)\t(\S+)\t(\S+)\t(\d+)\t(\d+)\n", text, re.MULTILINE)
-    return {name: Result(outcome, commit, int(ended), int(seconds)) for name, outcome, commit, ended, seconds in lines}
+def toml_value(value: object) -> str:
+    if isinstance(value, dict):
+        return "{{ {} }}".format(", ".join(f"{key} = {toml_value(it)}" for key, it in value.items()))
+    return json.dumps(value)
 
 
 class Table:
@@ -182,23 +188,31 @@ class Table:
             for row in rows:
                 if row.when not in WHEN or row.weight not in WEIGHTS or not row.filterset():
                     yield f"a row of {suite} has an unknown `when` or `weight`, or names no tests: {row}"
+                if row.weight == "background" and suite != "unit":
+                    yield f"only unit tests can have the weight background: {row}"
                 if row.when == "soak" and not row.reason:
                     yield f"{row.tests} runs only in soak, so its row needs a reason"
         for kind, scripts in self.scripts.items():
             for script in scripts:
                 if script.when not in ("test", "ci") or script.weight not in SCRIPT_WEIGHTS[kind]:
                     yield f"{script.name}: `when` must be test or ci, and `weight` one of {SCRIPT_WEIGHTS[kind]}"
+                if script.when == "test" and (script.needs or script.weight != "light"):
+                    yield f"{script.name}: `make test` runs only light scripts without needs, so `when` must be ci"
         for name, case in self.cases.items():
             if case.run.endswith("long_form") and not (case.processes and case.expect):
                 yield f"the soak case {name} needs `processes` and `expect`, or its own `run`"
 
     def runs(self, suite: str, when: str) -> str:
         """Returns a filterset for the tests that run at this depth."""
-        later = [row for row in self.rows[suite] if is_later(row.when, when)]
+        if when == "rest":
+            return f"({self.runs(suite, 'ci')}) and not ({self.runs(suite, 'test')})"
+        if suite == "kubernetes" and is_later("ci", when):
+            return "none()"
+        later = [row for row in self.rows[suite] if row.is_later(when)]
         return f"not ({any_of(later)})" if later else "all()"
 
     def nextest_config(self) -> Iterator[str]:
-        filters = {suite: self.runs(suite, "test") for suite in SUITES}
+        filters = {suite: self.runs(suite, "ci") for suite in SUITES}
         filters["check"] = self.runs("unit", "check")
         filters["promises"] = any_of(row for rows in self.rows.values() for row in rows if row.promise)
         yield NEXTEST_PROFILES.format(**{name: f"'''{text}'''" for name, text in filters.items()})
@@ -209,7 +223,7 @@ class Table:
             for members, settings in groups:
                 if members and settings:
                     yield f"\n[[profile.default.overrides]]\nfilter = '''{scope} and ({any_of(members)})'''"
-                    yield from (f"{key} = {json.dumps(value)}" for key, value in settings.items())
+                    yield from (f"{key} = {toml_value(value)}" for key, value in settings.items())
             for row in rows:
                 if row.timeout:
                     yield f"\n[[profile.default.overrides]]\nfilter = '''{scope} and ({row.filterset()})'''"
@@ -223,16 +237,18 @@ class Table:
                 yield " ".join([test.binary, test.name, *(row.needs for row in rows if row.needs)])
 
     def is_left_out(self, suite: str, when: str, test: Test) -> bool:
+        if when == "rest":
+            return self.is_left_out(suite, "ci", test) or not self.is_left_out(suite, "test", test)
         # Unit tests are ignored only if they need another program, which `make test` provides.
-        if test.is_ignored and suite != "unit":
+        if (test.is_ignored and suite != "unit") or (suite == "kubernetes" and is_later("ci", when)):
             return True
-        return any(row.matches(test) and is_later(row.when, when) for row in self.rows[suite])
+        return any(row.matches(test) and row.is_later(when) for row in self.rows[suite])
 
     def mismatches(self, suite: str, tests: list[Test]) -> Iterator[str]:
         """Compares the table with all tests of a suite."""
         in_soak = [Row(tests=names) for case in self.cases.values() if (names := getattr(case, suite, ""))]
         for row in self.rows[suite] + in_soak:
-            for pattern in row.tests.split() or [""]:
+            for pattern in (row.tests.split() or [""]) + row.other_than.split():
                 if not any(map(Row(pattern, row.binary).matches, tests)):
                     yield f"no test of the suite {suite} matches {row.binary} {pattern}".replace("  ", " ")
         for test in tests:
@@ -245,7 +261,7 @@ class Table:
             sys.exit(f"error: unknown case {' '.join(unknown)}; expected one of: {' '.join(self.cases)}")
         names = chosen or list(self.cases)
         if stalest_first:
-            names.sort(key=lambda name: results[name].ended if name in results else 0)
+            names.sort(key=lambda name: results[name].ended if name in results else "")
         for name in names:
             latest = results.get(name)
             # A case that has failed may have ended long before its usual time.
@@ -263,8 +279,7 @@ class Table:
         for name, case in self.cases.items():
             state = "never run"
             if latest := results.get(name):
-                day = time.strftime("%Y-%m-%d", time.localtime(latest.ended))
-                state = f"{latest.outcome} {day} {latest.commit} {latest.seconds // 60} min"
+                state = f"{latest.outcome} {latest.ended[:10]} {latest.commit} {(latest.seconds + 59) // 60} min"
             yield f"{name:17} {state:40} {case.about}"
 
 
@@ -285,7 +300,7 @@ def parse_arguments() -> argparse.Namespace:
     def command(name: str, purpose: str, *positionals: str) -> argparse.ArgumentParser:
         added = commands.add_parser(name, help=purpose)
         for positional in positionals:
-            added.add_argument(positional, choices={"suite": SUITES, "when": WHEN}.get(positional))
+            added.add_argument(positional, choices={"suite": SUITES, "when": (*WHEN, "rest")}.get(positional))
         return added
 
     command("nextest", "print .config/nextest.toml")
@@ -295,8 +310,9 @@ def parse_arguments() -> argparse.Namespace:
     command("heavy", "print a filterset for the tests that are not light", "suite")
     command("scripts", "print the scripts that run at a depth, as WEIGHT|NEEDS|NAME|COMMAND", "kind", "when")
     command("case", "print the shell variables of a soak case", "name")
-    command("results", "print the soak cases with their latest results", "results")
-    plan = command("plan", "print the soak cases to run, with their expected seconds", "results")
+    command("results", "print the soak cases with their latest results")
+    command("record", "store the result of a soak case that has just ended", "name", "outcome", "commit", "seconds")
+    plan = command("plan", "print the soak cases to run, with their expected seconds")
     plan.add_argument("--stalest-first", action="store_true")
     plan.add_argument("--cases", default="")
     return parser.parse_args()
@@ -317,14 +333,16 @@ def output(table: Table, args: argparse.Namespace) -> Iterator[str]:
             yield any_of(row for row in table.rows[args.suite] if row.weight != "light")
         case "scripts":
             for script in table.scripts[args.kind]:
-                if not is_later(script.when, args.when):
+                if script.when in {"rest": ["ci"], "ci": ["test", "ci"]}.get(args.when, [args.when]):
                     yield f"{script.weight}|{script.needs}|{script.name}|{script.run}"
         case "case":
             yield from table.case_variables(args.name)
         case "results":
-            yield from table.report(read_results(Path(args.results)))
+            yield from table.report(soak_record.read())
+        case "record":
+            soak_record.store(args.name, args.outcome, args.commit, int(args.seconds))
         case "plan":
-            yield from table.plan(read_results(Path(args.results)), args.cases.split(), args.stalest_first)
+            yield from table.plan(soak_record.read(), args.cases.split(), args.stalest_first)
 
 
 if __name__ == "__main__":

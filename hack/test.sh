@@ -1,25 +1,32 @@
 #!/bin/bash
-# Runs every kind of test: unit tests and simulations, deliberate defects, processes on this machine, the release
-# archive, and a real Kubernetes cluster. This is the development cluster, or with RAFTERY_USE_KUBECONFIG=1 the cluster
-# of KUBECONFIG. Only the development cluster uses sudo. Tests that this machine doesn't allow are skipped; see
-# tests/table.toml. Ends with the times of its steps, the slowest tests, the skipped ones, and the line
-# "N passed, N failed". The file times.tsv among the logs has the wall and CPU time of every step and test.
+# Runs the tests that tests/table.toml selects for a depth. Ends with the times of its steps, the slowest tests, what did
+# not run, and the line "N passed, N failed". The file times.tsv among the logs has the wall and CPU time of every step
+# and test.
 #
-#   DEPTH=full      also the tests that the table reserves for CI; .ci/run sets it
+#   DEPTH=normal    unit tests, short simulations, and real processes on this machine. It never uses sudo or a system's
+#                   package manager, and writes only to caches and temporary directories
+#   DEPTH=full      also long searches, faults of disks, the console, the release archive, and a real Kubernetes. This is
+#                   the development cluster, which uses sudo, or with RAFTERY_USE_KUBECONFIG=1 the cluster of KUBECONFIG.
+#                   Tests that this machine doesn't allow are skipped
+#   DEPTH=rest      only the tests that full adds to normal; .ci/run sets it after `make test`
 #   SKIPS=fail      a skipped test counts as failed; .ci/run sets it
-#   test.sh unit    only unit tests, simulations and deliberate defects
+#   test.sh unit    only unit tests and simulations
 #   test.sh table   runs no test, but builds them all and compares them with the table
 #
-# Builds run at a low priority while light tests wait. Tests that need a quiet machine run last.
+# Builds and long searches run at a low priority while other tests wait. Tests that need a quiet machine run last.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 . "$ROOT/hack/needs.sh"
 cd "$ROOT"
-[[ "${DEPTH:=normal} ${SKIPS:=list} $*" =~ ^(normal|full)\ (list|fail)\ (unit|table)?$ ]] ||
-  die "usage: [DEPTH=full] [SKIPS=fail] test.sh [unit|table]"
+[[ "${DEPTH:=normal} ${SKIPS:=list} $*" =~ ^(normal|full|rest)\ (list|fail)\ (unit|table)?$ ]] ||
+  die "usage: [DEPTH=full|rest] [SKIPS=fail] test.sh [unit|table]"
 hack/preflight.sh build
-start_log test
-passed=0 failed=0 skipped=0 done= has_cluster= background=()
+case $DEPTH in
+  normal) when=test && start_log test ;;
+  full) when=ci && start_log test-all ;;
+  rest) when=rest && start_log test-all ;;
+esac
+passed=0 failed=0 skipped=0 done= has_cluster= background=() left_out=()
 # For each need: why this machine lacks it, or nothing; and the names of the tests that were skipped for it.
 declare -A lack=() skips=()
 # For each suite: a filterset for the tests that run.
@@ -41,7 +48,11 @@ finish() {
   sort -rn "$LOG_DIR/times.tsv" | awk -F '\t' '$4 ~ /^raftery-/ && ++n <= 10 { printf "%5d s %5d s  %s\n", $1, $2, $4 }' || true
   for need in "${!skips[@]}"; do printf '\nSkipped, because %s:\n%s' "${lack[$need]}" "${skips[$need]}"; done
   say
-  [ "$DEPTH" = full ] || say "DEPTH=full adds the tests that take minutes"
+  if ((${#left_out[@]})); then
+    say "Left out:"
+    printf '  - %s\n' "${left_out[@]}"
+    printf '%s\n\n' "'make test-all' also runs these. It uses sudo for Kubernetes, and first lists what it changes."
+  fi
   say "took $(((SECONDS - STEPS_BEGAN) / 60)) min $(((SECONDS - STEPS_BEGAN) % 60)) s; logs: $LOG_DIR"
   if [ "$SKIPS" = fail ] && ((skipped)); then
     say "$skipped skipped, which count as failed with SKIPS=fail"
@@ -184,18 +195,15 @@ unchanged_host() { "$devcluster/hoststate" | diff "$LOG_DIR/host-before" -; }
 
 # The filtersets of the table replace the default filters of the profiles.
 nextest=(hack/nextest.sh --ignore-default-filter)
-if [ "$DEPTH" = full ]; then
-  when="ci"
-else
-  when="test"
-  # One defect of each patch.
-  export DEFECT=AnswerVoteBeforeSync,AppendFromOldStream,AdmitAtOnce,BurstsAreWorseLinks,DropTombstone,AcknowledgeBeforeSync,DeleteReadyPod,LossIsGap
-fi
+processes=("${nextest[@]}" --test processes --profile processes --filterset)
+# Unit tests are ignored if they need other programs, so that a plain `cargo test` passes.
+units=("${nextest[@]}" --run-ignored all --filterset)
 
-unit_tests() {
-  select_tests unit
-  # Unit tests are ignored if they need other programs, so that a plain `cargo test` passes.
-  suite "unit tests and simulations" "${nextest[@]}" --run-ignored all --filterset "${allowed[unit]}"
+# leave_out SUITE DESCRIPTION: notes how many tests of a listed suite only `make test-all` runs.
+leave_out() {
+  [ "$DEPTH" = normal ] || return 0
+  table tests "$1" rest "$LOG_DIR/$1.json" >> "$LOG_DIR/left-out-$1"
+  left_out+=("$(wc -l < "$LOG_DIR/left-out-$1") $2; see $LOG_DIR/left-out-$1")
 }
 
 provide_programs() {
@@ -215,13 +223,37 @@ case ${1:-} in
     start_step "installing MongoDB" hack/tools/mongodb.sh
     step "building the tests" hack/nextest.sh --no-run
     await_step "installing MongoDB"
-    unit_tests
-    check "deliberate defects are found" hack/mutants.sh
+    select_tests unit
+    suite "unit tests and simulations" "${units[@]}" "${allowed[unit]}"
+    leave_out unit "long simulations and searches"
     count_missing_tests
     done=1
     exit
     ;;
 esac
+
+if [ "$DEPTH" = normal ]; then
+  provide_programs
+  start_step "building etcd" hack/tools/build.sh etcd
+  start_step "installing MongoDB" hack/tools/mongodb.sh
+  step "building the node, the command line and the operator" hack/build.sh raftery-node raftery-playground raftery raftery-operator
+  # The tests with processes have `test = false`, so they are only built and run when they are named.
+  step "building the tests" hack/nextest.sh --no-run --tests --test processes
+  await_step "building etcd"
+  await_step "installing MongoDB"
+  select_tests unit
+  select_tests processes
+  suite "unit tests and simulations" "${units[@]}" "${allowed[unit]}"
+  suite "tests with processes" "${processes[@]}" "${allowed[processes]}"
+  run_scripts scripts light
+  leave_out unit "long simulations and searches"
+  leave_out processes "tests with processes that take long, or need root or more programs"
+  left_out+=("the tests on Kubernetes")
+  mapfile -t -O ${#left_out[@]} left_out < <(table scripts scripts rest | cut -d '|' -f 3)
+  count_missing_tests
+  done=1
+  exit
+fi
 
 # First, because sudo may ask for a password.
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then
@@ -262,7 +294,6 @@ select_tests processes
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then select_tests kubernetes; else select_tests kubernetes devcluster; fi
 
 heavy=$(table heavy processes)
-processes=("${nextest[@]}" --test processes --profile processes --filterset)
 start_step "light tests with processes" "${processes[@]}" "${allowed[processes]} and not ($heavy)"
 # nextest needs Cargo's lock until it starts the tests.
 while step_runs "light tests with processes" && ! grep -q 'Starting.* test' "$STEP_LOG"; do sleep 0.2; done
@@ -271,8 +302,12 @@ await_suite "light tests with processes"
 before=$failed
 await_check "building the unit tests"
 
-run_scripts scripts background
-((failed > before)) || unit_tests
+searches=$(table heavy unit) has_searches=
+if ((failed == before)); then
+  select_tests unit
+  suite "unit tests" "${units[@]}" "${allowed[unit]} and not ($searches)"
+  has_searches=1
+fi
 
 dist=$CHECKOUT_CACHE/dist static=$RAFTERY_BIN_DIR/static
 if has static; then
@@ -285,6 +320,12 @@ if has_kubernetes; then start_step "building images" hack/idle.sh hack/image.sh;
 run_scripts scripts light
 run_scripts scripts alone
 if has_kubernetes; then await_check "building images"; fi
+
+# These only compute, and use the CPU time that the Kubernetes tests leave.
+run_scripts scripts background
+if [ -n "$has_searches" ]; then
+  start_step "simulations and searches" hack/idle.sh "${units[@]}" "${allowed[unit]} and ($searches)" --test-threads 2
+fi
 
 kubernetes=("${nextest[@]}" --test kubernetes --profile kubernetes --filterset "${allowed[kubernetes]}")
 if has devcluster; then
@@ -307,6 +348,7 @@ else
   if has_kubernetes; then suite "Kubernetes (of $KUBECONFIG)" env -u RAFTERY_DEVCLUSTER "${kubernetes[@]}"; fi
 fi
 
+if [ -n "$has_searches" ]; then await_suite "simulations and searches"; fi
 for name in "${background[@]}"; do await_check "$name"; done
 # In CI, `make verify` may still be running. Data that builds have left in the page cache would delay the tests' fsync.
 step "waiting for a quiet machine" flock "$BACKGROUND_LOCK" sync --file-system "$CHECKOUT_CACHE"

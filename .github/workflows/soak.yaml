@@ -1,4 +1,5 @@
 # Runs the soak cases that have not run for the longest time. The cache carries their results from one run to the next.
+# The artifact soak-results has them as a file that a maintainer can commit.
 name: soak
 on:
   schedule:
@@ -24,7 +25,7 @@ jobs:
         fetch-depth: 0
     - uses: actions/cache/restore@v4
       with:
-        path: ~/.cache/raftery/soak
+        path: tests/soak-results.tsv
         key: soak-${{ github.run_id }}-${{ github.run_attempt }}
         restore-keys: soak-
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt,llvm-tools && rustup default 1.95
@@ -40,8 +41,13 @@ jobs:
     - if: always()
       uses: actions/cache/save@v4
       with:
-        path: ~/.cache/raftery/soak
+        path: tests/soak-results.tsv
         key: soak-${{ github.run_id }}-${{ github.run_attempt }}
+    - if: always()
+      uses: actions/upload-artifact@v6
+      with:
+        name: soak-results
+        path: tests/soak-results.tsv
     - if: failure()
       uses: actions/upload-artifact@v6
       with:

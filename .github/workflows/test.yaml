@@ -1,4 +1,4 @@
-# Runs `make verify` and the unit tests, which fetch their tools themselves. The other tests run in .ci/run.
+# Runs `make verify` and `make test`, which fetch their tools themselves. The other tests run in .ci/run.
 name: test
 on:
   push:
@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, test-unit]
+        target: [verify, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

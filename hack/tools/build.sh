@@ -2,7 +2,7 @@
 # Provides the pinned programs of others that tests and demo run, in one directory of the cache, and prints that
 # directory. Does nothing if it is complete. Kubernetes and Helm come from conda-forge within seconds; Go builds
 # the rest in a few minutes. With KUBERNETES=newest, Go also builds a newer Kubernetes, in about ten minutes.
-# `build.sh coredns` adds CoreDNS, which only the development cluster needs.
+# `build.sh coredns` adds CoreDNS, which only the development cluster needs. `build.sh etcd` leaves out Kubernetes and Helm.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
@@ -31,13 +31,16 @@ exec 9< .
 flock 9
 # The compiler is faster if it collects garbage less often.
 export CGO_ENABLED=0 GOGC=300
-if [ ! -e .complete ]; then
+if [ ! -e .etcd ]; then
   provide go
-  if [ "${KUBERNETES:-}" = newest ]; then build_kubernetes; else take kubernetes $kubernetes; fi
-  take helm helm
   say "building etcd" >&2
   go -C "$ROOT/hack/tools" build -trimpath -ldflags "-s -w" -o "$PWD/devtools" .
   for name in etcd etcdctl etcdutl etcd-concurrency etcd-holder etcd-observer etcd-writer; do ln -sfn devtools $name; done
+  touch .etcd
+fi
+if [ "${1:-}" != etcd ] && [ ! -e .complete ]; then
+  if [ "${KUBERNETES:-}" = newest ]; then provide go && build_kubernetes; else take kubernetes $kubernetes; fi
+  take helm helm
   touch .complete
 fi
 if [ "${1:-}" = coredns ] && [ ! -e coredns ]; then

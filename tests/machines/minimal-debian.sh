@@ -23,7 +23,7 @@ cp -r "$system$home"/.cache/raftery/checkouts/*/log/test/. "$logs"
 for tests in raftery-raft raftery-sim raftery-export::mongodb raftery-e2e::processes; do
   grep -qE "^ +PASS .* $tests" "$logs"/*.log || die "make test ran no test of $tests"
 done
-grep -q '^Skipped.*sudo is not installed' "$work/test.out" || die "make test doesn't say why it skipped Kubernetes"
+grep -qx '0 skipped' "$work/test.out" || die "make test has skipped tests, although none may need root"
 left=$(in_system find /tmp -maxdepth 1 -name 'raftery-*')
 [ -z "$left" ] || die "the tests have left: $left"
 changed=$(as_user 'git status --porcelain --ignored')

@@ -18,8 +18,9 @@ ROOT = Path(__file__).resolve().parents[2]
 NEXTEST = subprocess.check_output([ROOT / "hack/tools/conda.sh", "nextest"], text=True).strip() + "/cargo-nextest"
 
 TABLE = """
-unit = [{ tests = "search", when = "ci" }]
+unit = [{ tests = "search", when = "ci", weight = "background" }, { tests = "gitops", when = "ci" }]
 processes = [
+  { other_than = "puts disks::", when = "ci" },
   { tests = "disks::", needs = "fuse", early = true },
   { tests = "load::", weight = "busy" },
 ]
@@ -32,6 +33,7 @@ scripts = [
   { name = "defects", run = "hack/idle.sh note defects", weight = "background" },
   { name = "first", run = "until [ -e second-ran ]; do sleep 0.1; done; note first" },
   { name = "second", run = "touch second-ran; note second" },
+  { name = "guide", run = "note guide", when = "test" },
   { name = "console", run = "note console", weight = "quiet" },
 ]
 cluster_scripts = [{ name = "install", run = "note install", when = "ci", needs = "devcluster", weight = "alone" }]
@@ -44,8 +46,8 @@ cluster = { about = "a cluster", kubernetes = "alone::", run = "some_kubernetes_
 
 # The tests of each binary. Those that end with ! are ignored.
 TESTS = {
-    "unit": "adds search needs_mongodb!",
-    "processes": "puts disks::fill load::floods load::benchmark!",
+    "unit": "adds search gitops needs_mongodb!",
+    "processes": "puts migrates disks::fill load::floods load::benchmark!",
     "kubernetes": "heals alone::drains",
 }
 
@@ -61,7 +63,12 @@ STAND_INS = {
     "hack/devcluster/up": "exec note up",
     "hack/devcluster/down": "exec note down",
     "hack/build.sh": "exec note build",
-    "hack/preflight.sh": 'if [[ $1 = possible && ${LACK:-} = devcluster ]]; then echo "it needs root"; exit 1; fi',
+    "hack/bin/sudo": 'echo sudo >> "$WORK/privileged"',
+    "hack/bin/apt-get": 'echo apt-get >> "$WORK/privileged"',
+    "hack/tools/browser.sh": 'echo browser >> "$WORK/privileged"',
+    # In every other mode, the real script calls sudo.
+    "hack/preflight.sh": '[ "$1" = build ] || echo preflight >> "$WORK/privileged"\n'
+    'if [[ $1 = possible && ${LACK:-} = devcluster ]]; then echo "it needs root"; exit 1; fi',
     "cargo-nextest": f"""suite=unit arguments=()
         while (($#)); do
           case $1 in
@@ -74,9 +81,9 @@ STAND_INS = {
         done
         exec {NEXTEST} "${{arguments[@]}}" --cargo-metadata=metadata.json --binaries-metadata=$suite.json""",
 }
-SUCCEEDING = """hack/dist.sh hack/image.sh hack/mutants.sh hack/devcluster/env.sh hack/devcluster/hoststate hack/bin/sudo
-    hack/tools/browser.sh hack/tools/build.sh hack/tools/mongodb.sh hack/tools/provide.sh hack/tools/python-client.sh
-    hack/tools/matrix-clients.sh"""
+SUCCEEDING = """hack/dist.sh hack/image.sh hack/mutants.sh hack/devcluster/env.sh hack/devcluster/hoststate
+    hack/tools/build.sh hack/tools/mongodb.sh hack/tools/provide.sh hack/tools/python-client.sh
+    hack/tools/matrix-clients.sh hack/tools/crowd.sh"""
 
 
 class Checkout(unittest.TestCase):
@@ -168,40 +175,58 @@ class Checkout(unittest.TestCase):
 
 
 class MakeTest(Checkout):
-    def test_ci_runs_everything_but_soak_and_quiet_tests_last(self):
+    QUICK = ("adds", "needs_mongodb", "puts", "guide")
+    REST = ("migrates", "disks::fill", "defects", "search", "gitops", "first", "second", "install", "heals")
+
+    def test_ci_runs_everything_but_soak_once_and_quiet_tests_last(self):
         output = self.run_command(".ci/run")
-        self.assertEqual(output.splitlines()[-1], "23 passed, 0 failed")
+        self.assertEqual(output.splitlines()[-1], "28 passed, 0 failed")
         notes = self.notes("build", "up", "down")
-        expected = "demo verify puts disks::fill defects adds search needs_mongodb first second install heals"
-        self.assertCountEqual(notes[:-2], expected.split())
+        self.assertCountEqual(notes[:-2], ["demo", "verify", *self.QUICK, *self.REST])
         self.assertEqual(notes[-2:], ["load::floods", "console"])
-        [times] = self.work.glob("cache/checkouts/*/log/test/times.tsv")
+        [times] = self.work.glob("cache/checkouts/*/log/test-all/times.tsv")
         self.assertRegex(times.read_text(), r"\n\d+\.\d\d\t\d+\.\d\d\t0\traftery-e2e::processes disks::fill\n")
         self.assertRegex(times.read_text(), r"\n\d+\.\d\d\t\d+\.\d\d\t0\tbuilding images\n")
+
+    def test_make_test_needs_no_privileges_and_names_what_it_left_out(self):
+        output = self.run_command("make test")
+        self.assertCountEqual(self.notes("build"), self.QUICK)
+        self.assertFalse((self.work / "privileged").exists())
+        self.assertRegex(output, r"Left out:\n  - 2 long .*\n  - 3 tests with processes.*\n  - .* Kubernetes\n  - defects\n")
+        self.assertIn("'make test-all' also runs these", output)
+        self.assertRegex(output, r"\n0 skipped\n6 passed, 0 failed\n$")
+
+    def test_both_spellings_of_the_full_depth_run_all_tests(self):
+        for command in ("make test-all", "DEPTH=full make test"):
+            self.run_command(command)
+            self.assertCountEqual(self.notes("build", "up", "down"), [*self.QUICK, *self.REST, "load::floods", "console"])
 
     def test_ci_counts_failures_crashes_and_skips_and_continues(self):
         self.write_table(TABLE.replace("note verify", "false").replace("note defects", "false"))
         output = self.run_command("FAIL=second CRASH=puts LACK=fuse .ci/run", fails=True)
-        self.assertEqual(output.splitlines()[-1], "18 passed, 5 failed")
+        self.assertEqual(output.splitlines()[-1], "23 passed, 5 failed")
         self.assertRegex(output, "SIGKILL.* puts")
 
     def test_tests_that_did_not_run_count_as_failed(self):
-        output = self.run_command("FAIL=up hack/test.sh", fails=True)
+        output = self.run_command("DEPTH=full FAIL=up hack/test.sh", fails=True)
         self.assertIn("did not run to their end:\n    raftery-e2e::kubernetes heals\n", output)
         self.assertRegex(output, r"passed, 2 failed\n$")
 
     def test_a_user_without_root_gets_a_list_of_skipped_tests(self):
-        output = self.run_command("LACK=devcluster make test")
-        self.assertIn("Skipped, because it needs root:\n    raftery-e2e::kubernetes heals\n", output)
-        self.assertFalse({"heals", "search", "install", "up"} & set(self.notes()))
+        output = self.run_command("LACK=devcluster make test-all")
+        self.assertIn("Skipped, because it needs root:\n    raftery-e2e::kubernetes heals\n    install\n", output)
+        self.assertFalse({"heals", "install", "up"} & set(self.notes()))
 
     def test_an_interruption_ends_background_work(self):
-        self.interrupt("HANG=defects exec hack/test.sh")
+        for name in ("defects", "search"):
+            self.interrupt(f"DEPTH=full HANG={name} exec hack/test.sh")
+            (self.work / "hanging").unlink()
 
     def test_a_table_that_does_not_fit_the_tests_fails(self):
-        self.write_table(TABLE.replace("disks::", "disks:: gone::").replace('"benchmark"', '"puts"'))
+        self.write_table(TABLE.replace("disks::", "disks:: gone::").replace("puts ", "pots ").replace('"benchmark"', '"puts"'))
         output = self.run_command("hack/test.sh table", fails=True)
         self.assertIn("no test of the suite processes matches gone::", output)
+        self.assertIn("no test of the suite processes matches pots", output)
         self.assertIn("load::benchmark never runs", output)
         self.write_table(TABLE.replace('kubernetes = "alone::"', 'kubernetes = "heals"'))
         self.assertIn("alone::drains never runs", self.run_command("hack/test.sh table", fails=True))
@@ -211,6 +236,7 @@ class MakeTest(Checkout):
             ("early", "erly", "erly"),
             ('"busy"', '"heavy"', "unknown `when` or `weight`"),
             (', reason = "slow"', "", "needs a reason"),
+            ('when = "test"', 'when = "test", needs = "fuse"', "only light scripts without needs"),
             ("[soak]", "[sok]", "the section 'soak' is missing"),
         ]:
             self.write("tests/table.toml", TABLE.replace(old, new))
@@ -221,22 +247,28 @@ class MakeTest(Checkout):
 
 class MakeSoak(Checkout):
     def results(self):
-        return [line.split("\t")[:2] for line in (self.work / "cache/soak/results.tsv").read_text().splitlines()]
+        return [line.split("\t")[:2] for line in (self.work / "tests/soak-results.tsv").read_text().splitlines()[1:]]
 
     def test_soak_continues_after_a_failure_and_remembers_results(self):
         output = self.run_command("make soak", fails=True)
         self.assertIn("2 passed, 1 failed", output)
         self.assertIn("figure: 1 benchmark", output)
         self.assertEqual(self.notes("build", "up", "down"), ["alone::drains"])
-        self.assertEqual(self.results(), [["broken", "FAILED"], ["long", "passed"], ["cluster", "passed"]])
+        self.assertEqual(self.results(), [["broken", "FAILED"], ["cluster", "passed"], ["long", "passed"]])
         self.assertRegex(self.run_command("hack/soak.sh list"), r"broken +FAILED \d{4}-")
 
     def test_a_budget_chooses_the_stalest_cases_that_fit(self):
-        self.write("cache/soak/results.tsv", "broken\tpassed\ta\t300\t5\nlong\tpassed\ta\t200\t5\n")
+        self.write("tests/soak-results.tsv", "broken\tpassed\ta\t2026-03-01\t5\r\nlong passed a 2026-02-01 5\n")
         output = self.run_command("make soak BUDGET=40", fails=True)
         self.assertIn("postponed    cluster, which is expected to take 50 min", output)
-        self.assertEqual(self.results()[2:], [["long", "passed"], ["broken", "FAILED"]])
+        self.assertLess(output.index("== long"), output.index("== broken"))
+        self.assertEqual(self.results(), [["broken", "FAILED"], ["long", "passed"]])
         self.assertIn("no case fits", self.run_command("make soak BUDGET=40 CASE=cluster", fails=True))
+
+    def test_a_damaged_record_is_reported_and_kept(self):
+        self.write("tests/soak-results.tsv", "long\tpassed\ta\t2026-02-01\t5\n<<<<<<< HEAD\n")
+        self.assertIn("soak-results.tsv:2: expected the columns", self.run_command("make soak", fails=True))
+        self.assertEqual(self.results(), [["<<<<<<< HEAD"]])
 
     def test_a_case_fails_without_its_expected_output(self):
         self.write_table(TABLE.replace("^figure", "^absent"))
@@ -247,7 +279,7 @@ class MakeSoak(Checkout):
     def test_an_interruption_ends_the_case_and_records_nothing(self):
         self.assertIn("interrupted  cluster", self.interrupt("HANG=alone::drains CASE=cluster exec hack/soak.sh"))
         self.assertEqual(self.notes()[-1], "down")
-        self.assertFalse((self.work / "cache/soak/results.tsv").exists())
+        self.assertFalse((self.work / "tests/soak-results.tsv").exists())
 
 
 if __name__ == "__main__":

@@ -187,7 +187,7 @@ fn the_result_of_a_restore_stays_with_its_annotation() {
 }
 
 #[test]
-#[ignore = "needs Go; `DEPTH=full make test` runs it"]
+#[ignore = "needs Go; `make test-all` runs it"]
 fn gitops_tools_judge_each_state_correctly() {
     let states = [life_cycle(), successful_restore(), failed_restores()].concat();
     let mut input = tempfile::tempfile().unwrap();

@@ -73,7 +73,7 @@ fn built(name: &str) -> Result<PathBuf> {
     };
     existing(
         directory.join(name),
-        "`make test` builds it; to build it yourself, run hack/build.sh and set RAFTERY_BIN_DIR",
+        "`make test-all` builds it; to build it yourself, run hack/build.sh and set RAFTERY_BIN_DIR",
     )
 }
 
@@ -85,19 +85,19 @@ pub fn tool(name: &str) -> Result<PathBuf> {
     )?;
     existing(
         Path::new(&directory).join(name),
-        "`make test` builds it; to build it yourself, run hack/tools/build.sh",
+        "`make test-all` builds it; to build it yourself, run hack/tools/build.sh",
     )
 }
 
 /// Returns the path of a Python that finds the client `aetcd`.
 pub fn python() -> Result<PathBuf> {
     let path = std::env::var_os("RAFTERY_PYTHON").context(
-        "RAFTERY_PYTHON (a Python with a client for etcd) is not set; `make test` sets it; to set it \
+        "RAFTERY_PYTHON (a Python with a client for etcd) is not set; `make test-all` sets it; to set it \
          yourself: RAFTERY_PYTHON=$(hack/tools/python-client.sh)",
     )?;
     existing(
         PathBuf::from(path),
-        "`make test` installs it; to install it yourself, run hack/tools/python-client.sh",
+        "`make test-all` installs it; to install it yourself, run hack/tools/python-client.sh",
     )
 }
 

@@ -1,6 +1,6 @@
 //! Tests a RaftCluster on the development cluster, with the Helm chart and real clients.
 //!
-//! `make test` loads the images and runs these tests; CONTRIBUTING.md shows how to run a single one. Each test
+//! `make test-all` loads the images and runs these tests; CONTRIBUTING.md shows how to run a single one. Each test
 //! has its own namespace. Tests that disturb Kubernetes or the operator are in [`alone`] and [`store`]. All
 //! others run side by side, as `tests/table.toml` says.
 
