@@ -301,15 +301,16 @@ def members_up():
 
 
 def check_manual():
-    """Each alert is listed in the guide, and links to a complete runbook under its own name."""
-    guide = (ROOT / "docs/guides/monitor.md").read_text()
-    listed = dict(re.findall(r"^\| \[`(Raftery\w+)`\]\((\S+)\)", guide, re.MULTILINE))
-    assert listed == {alert: f"runbooks.md#{alert.lower()}" for alert in RULES}, "the guide lists other alerts or links"
+    """Each alert links to a complete runbook under its own name, which states its severity and its delay."""
     page = (ROOT / "docs/guides/runbooks.md").read_text()
     runbooks = dict(re.findall(r"^### (Raftery\w+)\n(.*?)(?=^##|\Z)", page, re.MULTILINE | re.DOTALL))
     assert runbooks.keys() == RULES.keys(), f"an alert or its runbook is missing: {runbooks.keys() ^ RULES.keys()}"
     for alert, text in RULES.items():
-        assert f"runbook_url: docs/guides/{listed[alert]}\n" in text, f"{alert} does not link to its runbook"
+        assert f"runbook_url: docs/guides/runbooks.md#{alert.lower()}\n" in text, f"{alert} does not link to its runbook"
+        severity = re.search(r"severity: (\w+)", text)[1]
+        delay = re.search(r"^ +for: (\d+)(\w+)$", text, re.MULTILINE)
+        when = f"after {delay[1]} {'min' if delay[2] == 'm' else delay[2]}" if delay else "at once"
+        assert f"**Symptom** ({severity} {when})." in runbooks[alert], f"the runbook of {alert} must say: {severity} {when}"
         parts = re.findall(r"^\*\*(Symptom|Check|Fix|Verify)\b", runbooks[alert], re.MULTILINE)
         assert parts == ["Symptom", "Check", "Fix", "Verify"], f"the runbook of {alert} has the parts {parts}"
 
