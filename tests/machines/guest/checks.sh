@@ -27,5 +27,5 @@ prints() { [[ $("${@:2}") == *"$1"* ]]; } # text command...
 put() { prints '"revision"' request v3/kv/put --data '{"key": "a2V5", "value": "dmFsdWU="}'; }
 has_value() { prints '"dmFsdWU="' request v3/kv/range --data '{"key": "a2V5"}'; }
 
-# The test defines `log`. docs/reference/limits.md has these sizes.
+# The test defines `log`.
 has_pools_for_512_mib() { prints '"container_limit_mib":512,"sum_mib":160,' log; }
