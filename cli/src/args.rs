@@ -48,7 +48,9 @@ pub(crate) use self::kube::KubeArgs;
 pub(crate) use self::kv::{
     CompactArgs, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy, WatchArgs,
 };
-pub(crate) use self::ledger::{Format, LedgerArgs, LedgerCommand, LedgerTarget, Table};
+pub(crate) use self::ledger::{
+    Format, LedgerArchiveArgs, LedgerArgs, LedgerCommand, LedgerTailArgs, LedgerTarget, Table,
+};
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::member::MemberCommand;
 pub(crate) use self::moving::MoveArgs;

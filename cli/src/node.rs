@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use raftery_client::{Endpoint, HttpConnection, try_each};
-use raftery_ledger::{LedgerPage, LedgerRow, RowJson};
+use raftery_ledger::{LedgerPage, LedgerRow, MemberJson, RowJson};
+use serde::Deserialize;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -18,6 +19,7 @@ pub(crate) const LEDGER_PAGE_BATCHES: usize = 1_000;
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for any other page.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const UNREADABLE: &str = "it did not return a ledger that this version can read";
 
 /// The node whose ledger is read. All pages come from the same one, unless [`Node::change`] is called.
 pub(crate) struct Node {
@@ -25,8 +27,18 @@ pub(crate) struct Node {
     member: Cell<usize>,
     /// That of the last page.
     lineage: RefCell<String>,
+    former_members: Vec<MemberJson>,
     /// It is kept, because each new connection to a pod is a request to the API server.
     connection: Cell<Option<HttpConnection>>,
+}
+
+/// The fields of a member's first page that [`Node`] keeps.
+#[derive(Deserialize)]
+struct Greeting {
+    lineage: String,
+    /// Nodes before 0.12.0 don't have this field.
+    #[serde(default)]
+    former_members: Vec<MemberJson>,
 }
 
 impl Node {
@@ -42,6 +54,7 @@ impl Node {
             members,
             member: Cell::new(member),
             lineage: RefCell::new(page.lineage),
+            former_members: page.former_members,
             connection: Cell::new(Some(connection)),
         })
     }
@@ -61,6 +74,11 @@ impl Node {
         self.member.set(member);
         self.connection.set(Some(connection));
         Some(self.members.name(member))
+    }
+
+    /// Returns the members that the node had seen leave when it was found, the latest first.
+    pub(crate) fn former_members(&self) -> &[MemberJson] {
+        &self.former_members
     }
 
     /// Returns the newest `batches` batches, with the state of the whole ledger.
@@ -95,16 +113,14 @@ impl Node {
     }
 }
 
-/// Returns a connection to a member that has a ledger, and a page without batches.
-async fn connect(
-    members: &Addresses,
-    member: usize,
-) -> Result<(HttpConnection, LedgerPage), Status> {
+/// Returns a connection to a member that has a ledger.
+async fn connect(members: &Addresses, member: usize) -> Result<(HttpConnection, Greeting), Status> {
     let greet = async |stream, to: &Endpoint| {
         let greeting = async {
             let mut connection = HttpConnection::open(stream, to).await?;
-            let page = get_page(&mut connection, "last=0").await?;
-            Ok((connection, page))
+            let body = connection.get("/ledger?last=0").await?;
+            let greeting = renamed::parse_page(&body).and_then(|_| serde_json::from_slice(&body));
+            Ok((connection, greeting.context(UNREADABLE)?))
         };
         within(GREETING_TIMEOUT, greeting).await
     };
@@ -116,7 +132,7 @@ async fn connect(
 
 pub(crate) async fn get_page(connection: &mut HttpConnection, query: &str) -> Result<LedgerPage> {
     let body = connection.get(&format!("/ledger?{query}")).await?;
-    renamed::parse_page(&body).context("it did not return a ledger that this version can read")
+    renamed::parse_page(&body).context(UNREADABLE)
 }
 
 pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {

@@ -98,7 +98,7 @@ impl SelectionArgs {
     }
 }
 
-fn since(text: &str) -> Result<Timestamp, String> {
+pub(super) fn since(text: &str) -> Result<Timestamp, String> {
     let time = past_time(&format!("{text} ago")).or_else(|_| past_time(text));
     time.map_err(|error| {
         error.replace(

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{ArgPredicate, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, Args, Subcommand, ValueEnum};
+use jiff::Timestamp;
 
+use super::history::since;
 use super::kube::KubeArgs;
 use super::node::NodeArgs;
 use super::values::{self, Output};
@@ -43,17 +45,17 @@ pub(crate) enum LedgerCommand {
 Examples:
   raftery ledger tail                  shows the verdicts of the last ten windows
   raftery ledger tail -n 1 -o json     shows the last window with all measurements
-  raftery ledger tail -f               runs until you press Ctrl-C")]
+  raftery ledger tail -f               runs until you press Ctrl-C
+  raftery ledger tail --member node-2 --since 10m
+  raftery ledger tail --since 3d --until 2d --mongodb-uri-file uri")]
     #[command(mut_arg("namespace", |arg| arg.short(None)))]
     Tail {
         #[command(flatten)]
         target: LedgerTarget,
-        /// The number of past scoring windows to show.
-        #[arg(short = 'n', long, value_name = "WINDOWS", default_value_t = 10, value_parser = window_count)]
-        batches: usize,
-        /// Keep running, and show each new window.
-        #[arg(short, long)]
-        follow: bool,
+        #[command(flatten)]
+        args: LedgerTailArgs,
+        #[command(flatten)]
+        archive: LedgerArchiveArgs,
     },
     /// Shows the slowness, score and last verdict of each member.
     ///
@@ -70,21 +72,29 @@ Examples:
     /// Shows the verdicts behind a member's score, and the current weight of each.
     ///
     /// Points lose half of their weight in each half-life, which is a cluster setting. Identical
-    /// verdicts in consecutive windows are shown on one line.
+    /// verdicts in consecutive windows are shown on one line. For a former member, the command
+    /// shows the last score that it had.
     #[command(after_help = "\
 Examples:
   raftery ledger why node-2
-  raftery ledger why 8e9e05c52164694d --limit 100")]
+  raftery ledger why 8e9e05c52164694d --limit 100
+  raftery ledger why node-2 --until 2d --mongodb-uri-file uri")]
     #[command(allow_missing_positional = true)]
     Why {
         #[command(flatten)]
         target: LedgerTarget,
-        /// The member, as NAME, pod/NAME or ID.
+        /// The current or former member, as NAME, pod/NAME or ID.
         #[arg(value_parser = values::pod_name)]
         member: String,
         /// The maximum number of verdict lines to show, newest first.
         #[arg(long, value_name = "LINES", default_value_t = 20)]
         limit: usize,
+        /// Explain the score that the member had this long ago, such as 2h, or at a time, such as
+        /// '2027-01-05 10:00 UTC'.
+        #[arg(long, value_name = "DURATION|TIME", value_parser = since)]
+        until: Option<Timestamp>,
+        #[command(flatten)]
+        archive: LedgerArchiveArgs,
     },
     /// Compares the ledger with its export in MongoDB, and exits with 1 if they differ.
     ///
@@ -153,6 +163,47 @@ Examples:
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LedgerTailArgs {
+    /// The number of past scoring windows to show. With --since, the default is 100000.
+    #[arg(
+        short = 'n', long, value_name = "WINDOWS", default_value_t = 10, value_parser = window_count,
+        default_value_if("since", ArgPredicate::IsPresent, "100000")
+    )]
+    pub(crate) batches: usize,
+    /// Keep running, and show each new window.
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Show only the verdicts on this member, as NAME, pod/NAME or ID. A name also selects the former
+    /// members that had it.
+    #[arg(long, value_parser = values::pod_name)]
+    pub(crate) member: Option<String>,
+    /// Show only the windows within this duration, such as 2h, or since a time, such as '2027-01-05
+    /// 10:00 UTC'.
+    #[arg(long, value_name = "DURATION|TIME", value_parser = since)]
+    pub(crate) since: Option<Timestamp>,
+    /// Show only the windows up to this long ago, or up to this time.
+    #[arg(long, value_name = "DURATION|TIME", value_parser = since, conflicts_with = "follow")]
+    pub(crate) until: Option<Timestamp>,
+}
+
+// No variable sets these, because `tail` and `why` must work while MongoDB is down.
+#[derive(Debug, Args)]
+pub(crate) struct LedgerArchiveArgs {
+    /// A file that contains MongoDB's connection string. Verdicts and names that the members no
+    /// longer have are read from there.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) mongodb_uri_file: Option<PathBuf>,
+    /// The CA bundle that verifies MongoDB's certificate. This flag enables TLS [default:
+    /// public CAs].
+    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
+    pub(crate) mongodb_ca_file: Option<PathBuf>,
+    /// A file that contains the client certificate for MongoDB and its private key. This flag
+    /// enables TLS.
+    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
+    pub(crate) mongodb_cert_key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

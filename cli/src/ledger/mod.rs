@@ -3,6 +3,7 @@
 mod columns;
 pub(crate) mod evidence;
 mod export;
+mod history;
 mod parquet_file;
 mod scores;
 mod source;
@@ -10,11 +11,11 @@ mod tail;
 mod verify;
 mod why;
 
-use anyhow::{Context, Result};
-use raftery_behaviour::MemberId;
+use anyhow::Result;
 use raftery_export::MongodbTls;
-use raftery_ledger::{LedgerPage, MemberJson};
+use raftery_ledger::MemberJson;
 
+use self::history::History;
 use crate::args::{LedgerArgs, LedgerCommand};
 use crate::progress::Progress;
 
@@ -23,13 +24,20 @@ pub(crate) async fn run(args: LedgerArgs, program: &'static str) -> Result<bool>
     let node = Progress::during(async |shown| source::find(&args, program, shown).await).await?;
     let output = args.output;
     match args.command {
-        LedgerCommand::Tail {
-            batches, follow, ..
-        } => {
-            tail::run(&node, output, batches, follow).await?;
+        LedgerCommand::Tail { args, archive, .. } => {
+            tail::run(History::open(&node, archive).await?, output, &args).await?;
         }
         LedgerCommand::Scores(_) => scores::run(&node, output).await?,
-        LedgerCommand::Why { member, limit, .. } => why::run(&node, output, &member, limit).await?,
+        LedgerCommand::Why {
+            member,
+            limit,
+            until,
+            archive,
+            ..
+        } => {
+            let history = History::open(&node, archive).await?;
+            why::run(&history, output, &member, until, limit).await?;
+        }
         LedgerCommand::Verify {
             mongodb_uri_file,
             mongodb_ca_file,
@@ -54,22 +62,6 @@ pub(crate) async fn run(args: LedgerArgs, program: &'static str) -> Result<bool>
     Ok(true)
 }
 
-/// Finds a member by name or ID.
-fn find_member<'a>(page: &'a LedgerPage, name_or_id: &str) -> Result<&'a MemberJson> {
-    let id = u64::from_str_radix(name_or_id.trim_start_matches("0x"), 16).map(MemberId);
-    let named = page.members.iter().find(|member| member.name == name_or_id);
-    let found = named.or_else(|| page.members.iter().find(|member| Ok(member.id) == id));
-    found.with_context(|| {
-        let known = page
-            .members
-            .iter()
-            .map(display_name)
-            .collect::<Vec<_>>()
-            .join(", ");
-        format!("no member has the name or ID {name_or_id:?}; the members are {known}")
-    })
-}
-
 /// Returns a member's name, or its ID if it has none.
 fn display_name(member: &MemberJson) -> String {
     if member.name.is_empty() {
@@ -77,10 +69,4 @@ fn display_name(member: &MemberJson) -> String {
     } else {
         member.name.clone()
     }
-}
-
-/// Like [`display_name`], for a member that may have left the cluster. Then its name is unknown.
-fn display_name_of(page: &LedgerPage, id: MemberId) -> String {
-    let found = page.members.iter().find(|member| member.id == id);
-    found.map_or_else(|| id.to_string(), display_name)
 }

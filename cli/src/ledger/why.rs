@@ -2,20 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use jiff::Timestamp;
 use raftery_behaviour::{MemberId, Scoring, Verdict, share_kept};
-use raftery_ledger::{LedgerRow, MemberJson, VerdictJson};
+use raftery_ledger::{
+    Ledger, LedgerRow, MemberJson, RETAINED_BATCHES_MAX, StandingJson, VerdictJson,
+};
 use serde::Serialize;
 
-use super::{display_name, evidence, find_member};
+use super::history::{History, Selection, time_range};
+use super::{display_name, evidence};
 use crate::args::Output;
-use crate::node::{LedgerReader, Node};
 use crate::{output, renamed};
 
 /// The explanation of a member's score, as it is printed.
 #[derive(Debug, PartialEq, Serialize)]
 struct Explanation {
     member: MemberJson,
+    /// Whether the member was removed from the cluster.
+    is_former: bool,
     /// The part of the score that comes from the retained verdicts.
     explained: f64,
     /// The rest of the score: verdicts of dropped batches, rounding, and points that had no effect
@@ -57,29 +62,68 @@ struct VerdictStreak {
     points_now: f64,
 }
 
-pub(super) async fn run(node: &Node, output: Output, name_or_id: &str, limit: usize) -> Result<()> {
-    // Looks up the member first, so that a wrong name is reported at once.
-    let page = node.newest_batches(0).await?;
-    let member_id = find_member(&page, name_or_id)?.id;
-    let mut reader = LedgerReader::new(node, 0);
-    let mut rows = Vec::new();
-    while let Some((_, page_rows)) = reader.next_page().await? {
-        rows.extend(page_rows);
+pub(super) async fn run(
+    history: &History<'_>,
+    output: Output,
+    name_or_id: &str,
+    until: Option<Timestamp>,
+    limit: usize,
+) -> Result<()> {
+    let mut selection = Selection {
+        members: history.find_members(name_or_id)?,
+        unix_ms: time_range(None, until),
+    };
+    let earlier = selection.members.split_off(1);
+    let id = selection.members[0];
+    let (mut rows, _) = history.read(&selection, RETAINED_BATCHES_MAX).await?;
+    // This page is older than the rows, so they contain every verdict that its scores count.
+    let page = &history.page;
+    let current = page.members.iter().find(|member| member.id == id);
+    let known = history.member(id);
+    ensure!(
+        known.is_some() || !rows.is_empty(),
+        history.no_such_member(name_or_id)
+    );
+    let member = match current {
+        // A node before 0.12.0 may list a removed member, without a name and with a wrong score.
+        Some(member) if until.is_none() && !member.name.is_empty() => {
+            let last = member.standing.as_ref().map(|it| (it.term, it.window));
+            rows.retain(|row| Some((row.batch.term, row.batch.window)) <= last);
+            member.clone()
+        }
+        Some(_) | None => MemberJson {
+            id,
+            name: known.map(|it| it.name.clone()).unwrap_or_default(),
+            standing: replay(id, &rows, &page.scoring),
+        },
+    };
+    if !earlier.is_empty() {
+        let ids = Vec::from_iter(earlier.iter().map(MemberId::to_string)).join(", ");
+        eprintln!("raftery: former members had the same name; to explain one, give its ID: {ids}");
     }
-    // Reads the score again, because batches were added in the meantime. Batches after the ones in
-    // this score are left out below.
-    let page = node.newest_batches(0).await?;
-    let member = find_member(&page, &member_id.to_string())?.clone();
-    let judged_until = member
-        .standing
-        .as_ref()
-        .map(|standing| (standing.term, standing.window));
-    rows.retain(|row| {
-        judged_until.is_some_and(|until| (row.batch.term, row.batch.window) <= until)
-    });
+    ensure!(
+        member.standing.is_some() || (current.is_some() && until.is_none()),
+        "found no verdict on member {id}{}{}",
+        until.map_or_else(String::new, |until| format!(" up to {until}")),
+        if history.has_archive() {
+            ""
+        } else {
+            "; to search MongoDB, add --mongodb-uri-file"
+        }
+    );
     let mut explanation = explain_score(member, &rows, &page.scoring);
+    explanation.is_former = current.is_none();
     explanation.verdicts.truncate(limit);
     output::print(output, &explanation, format_explanation)
+}
+
+/// Computes a score that the cluster no longer has, as the members did.
+fn replay(id: MemberId, rows: &[LedgerRow], scoring: &Scoring) -> Option<StandingJson> {
+    let mut ledger = Ledger::new();
+    for (row, scoring) in rows.iter().zip(scoring_by_row(rows, scoring)) {
+        ledger.apply_batch(row.index, row.batch.term, &row.batch, &scoring);
+    }
+    ledger.standing(id).map(StandingJson::from)
 }
 
 /// Explains the score of a member. Goes through the rows backwards: each window in which the member
@@ -142,6 +186,7 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
     let slow = member.standing.as_ref().map_or(0, |standing| standing.slow);
     Explanation {
         member,
+        is_former: false,
         explained,
         rest: f64::from(slow) - explained,
         reasons,
@@ -173,7 +218,11 @@ fn scoring_by_row(rows: &[LedgerRow], current: &Scoring) -> Vec<Scoring> {
 }
 
 fn format_explanation(explanation: &Explanation) -> String {
-    let name = display_name(&explanation.member);
+    let name = match &explanation.member {
+        member if !explanation.is_former => display_name(member),
+        MemberJson { id, name, .. } if name.is_empty() => format!("former member {id}"),
+        MemberJson { id, name, .. } => format!("{name} (former member {id})"),
+    };
     let Some(standing) = &explanation.member.standing else {
         return format!("{name} was not judged yet");
     };
@@ -225,7 +274,7 @@ mod tests {
 
     use bytes::Bytes;
     use raftery_behaviour::{Reason, Rules, Verdict, Window};
-    use raftery_ledger::{Ledger, LedgerBatch, StandingJson};
+    use raftery_ledger::LedgerBatch;
 
     use super::*;
 

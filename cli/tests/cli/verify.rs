@@ -15,7 +15,7 @@ use axum::{Json, Router};
 use bytes::Bytes;
 use mongodb::bson::{Document, doc};
 use raftery_behaviour::{MemberId, Observation, Reason, Rules, Scoring, Verdict, Window};
-use raftery_export::{COLLECTIONS, Exporter, LINEAGES_COLLECTION};
+use raftery_export::{COLLECTIONS, Exporter, LINEAGES_COLLECTION, MEMBERS_COLLECTION};
 use raftery_ledger::{
     ChainHash, Gap, Ledger, LedgerBatch, LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson,
 };
@@ -69,6 +69,8 @@ struct NodeState {
     rows: Vec<LedgerRow>,
     gaps: Vec<Gap>,
     exported_index: u64,
+    /// The first of [`MEMBERS`] are still members, with these names.
+    names: Vec<&'static str>,
 }
 
 impl FakeNode {
@@ -90,6 +92,7 @@ impl FakeNode {
             rows,
             gaps: Vec::new(),
             exported_index,
+            names: vec!["node-0", "node-1"],
         })))
     }
 
@@ -136,7 +139,7 @@ async fn page(
         scoring: Scoring::default(),
         members: MEMBERS
             .iter()
-            .zip(["node-0", "node-1"])
+            .zip(state.names.iter().copied())
             .map(member)
             .collect(),
         rows: rows.map(RowJson::from).collect(),
@@ -191,6 +194,24 @@ impl Setup {
             ran.status.code().unwrap(),
             String::from_utf8(ran.stdout).unwrap(),
         )
+    }
+
+    /// Runs a command that must succeed, and returns the JSON values that it prints.
+    async fn json(&self, line: &str) -> Vec<Value> {
+        let line = line.replace("URI", &self.uri_file.path().display().to_string()) + " -o json";
+        let (code, text) = self.raftery(&Vec::from_iter(line.split(' '))).await;
+        assert_eq!(code, 0, "{line}");
+        let values = serde_json::Deserializer::from_str(&text).into_iter();
+        values.map(Result::unwrap).collect()
+    }
+
+    /// Removes the second member, whose name then only MongoDB has.
+    async fn remove_member(&self) {
+        self.node.change(|state| state.names.truncate(1));
+        let id = doc! { "lineage": LINEAGE, "member": MEMBERS[1].to_string() };
+        let member = doc! { "_id": id, "cluster": "shop", "name": "node-1" };
+        let members = self.collection(MEMBERS_COLLECTION).await;
+        members.insert_one(member).await.unwrap();
     }
 
     async fn verify(&self) -> (i32, Value) {
@@ -320,4 +341,73 @@ async fn why_accepts_name_or_id_and_rejects_unknown_members() {
     assert_eq!(exported.lines().count() as u64, 1 + 2 * BATCHES);
     let (_, scores) = setup.raftery(&["scores"]).await;
     assert!(scores.contains("node-1  00000000000000b2"), "{scores}");
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn why_gives_a_former_member_its_last_score() {
+    let setup = Setup::new().await;
+    let before = setup.json("why node-1").await.remove(0);
+    let check = async |line: &str, name: &str| {
+        let mut expected = before.clone();
+        expected["is_former"] = true.into();
+        expected["member"]["name"] = name.into();
+        assert_eq!(setup.json(line).await, [expected], "{line}");
+    };
+    setup.remove_member().await;
+    check("why 00000000000000b2", "").await;
+    assert_eq!(setup.raftery(&["why", "00000000000000b3"]).await.0, 1);
+    // The node retains some of the verdicts, and then none.
+    for retained in [300, 0] {
+        setup
+            .node
+            .change(|state| drop(state.rows.drain(..state.rows.len() - retained)));
+        check("why node-1 --mongodb-uri-file URI", "node-1").await;
+    }
+    assert_eq!(setup.raftery(&["why", "00000000000000b2"]).await.0, 1);
+    // That is the end of window 50: fifty rewards, which have begun to fade, and one penalty.
+    let line = "why node-1 --mongodb-uri-file URI --until 2023-11-14T22:14:10Z";
+    let standing = &setup.json(line).await[0]["member"]["standing"];
+    assert_eq!(
+        (&standing["slow"], &standing["window"]),
+        (&40.into(), &50.into())
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn tail_filters_by_member_and_time_across_both_sources() {
+    let setup = Setup::new().await;
+    // Windows 45 to 54.
+    let range = "--since 2023-11-14T22:14:05Z --until 2023-11-14T22:14:14Z";
+    let verdicts = async |flags: &str| {
+        let rows = setup.json(&format!("tail {flags}")).await;
+        Vec::from_iter(
+            rows.iter()
+                .map(|row| (row["window"].clone(), row["verdicts"].clone())),
+        )
+    };
+    let of_node = verdicts(&format!("--member node-1 {range}")).await;
+    assert_eq!((of_node.len(), &of_node[0].0), (10, &45.into()));
+    assert_eq!(of_node[5].1[0]["details"]["sync_micros"], 90_000);
+    assert!(of_node.iter().all(|(_, verdicts)| verdicts[1].is_null()));
+    assert_eq!(
+        verdicts(&format!("--member node-1 {range} -n 3")).await,
+        of_node[7..]
+    );
+    assert_eq!(verdicts("--member node-1").await.len(), 10);
+    assert_eq!(
+        verdicts("--since 2023-11-14T22:14:05Z").await.len() as u64,
+        BATCHES - 45
+    );
+
+    setup.remove_member().await;
+    setup.node.change(|state| drop(state.rows.drain(..52)));
+    assert_eq!(
+        verdicts(&format!("--member 00000000000000b2 {range}")).await,
+        of_node[7..]
+    );
+    let flags = format!("--member node-1 {range} --mongodb-uri-file URI");
+    assert_eq!(verdicts(&flags).await, of_node);
+    assert_eq!(setup.raftery(&["tail", "--member", "c"]).await.0, 1);
 }

@@ -35,6 +35,7 @@ use axum::{Extension, Json, Router};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use raftery_ledger::{LedgerPage, MemberJson};
 use raftery_raft::MemberId;
 use raftery_replica::handle::{Handle, LedgerPart};
 use serde::{Deserialize, Serialize};
@@ -258,6 +259,14 @@ struct LedgerQuery {
     last: Option<usize>,
 }
 
+#[derive(Serialize)]
+struct LedgerResponse {
+    #[serde(flatten)]
+    page: LedgerPage,
+    /// The members that this process has seen leave, the latest first.
+    former_members: Vec<MemberJson>,
+}
+
 /// Answers with the batches that this member has applied, oldest first, and the members' scores.
 /// Clusters without a MongoDB read their ledger here.
 async fn ledger(
@@ -277,6 +286,10 @@ async fn ledger(
         .await
     {
         Ok(Some(page)) => {
+            let page = LedgerResponse {
+                page,
+                former_members: handle.former_members(),
+            };
             let (head, body) = Json(page).into_response().into_parts();
             match axum::body::to_bytes(body, usize::MAX).await {
                 Ok(json) => Response::from_parts(head, unread.body(vec![json], None)),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
 use crate::options::Options;
+use crate::url::host_of;
 use crate::values::ClusterState;
 
 const CLUSTER_TOKEN_DEFAULT: &str = "etcd-cluster";
@@ -26,6 +27,25 @@ pub enum ClusterStart {
 }
 
 impl ClusterStart {
+    /// Returns the name under which people know the cluster: `NAMESPACE/NAME` for a RaftCluster, and
+    /// otherwise its token, unless that is the default.
+    ///
+    /// The operator's peer URLs have the host `POD.NAME-peers.NAMESPACE.svc`. A setting would have to
+    /// be written again when the pods are restored into another namespace.
+    #[must_use]
+    pub fn cluster_name(&self, own_peer_urls: &[String]) -> Option<String> {
+        match self {
+            Self::Static { token, .. } => {
+                (!token.is_empty() && token != CLUSTER_TOKEN_DEFAULT).then(|| token.clone())
+            }
+            Self::Managed => {
+                let host = host_of(own_peer_urls.first()?)?.strip_suffix(".svc")?;
+                let (name, namespace) = host.split_once('.')?.1.split_once("-peers.")?;
+                Some(format!("{namespace}/{name}"))
+            }
+        }
+    }
+
     /// The node creates a cluster in which it is the only member.
     pub(crate) fn alone(name: &str, peer_urls: &[String]) -> Self {
         Self::Static {
@@ -69,5 +89,42 @@ impl ClusterStart {
             }
         }
         Ok(Self::Managed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_named_by_its_service_or_token() {
+        let with_token = |token: &str| ClusterStart::Static {
+            state: ClusterState::New,
+            token: token.to_owned(),
+            initial_cluster: BTreeMap::new(),
+        };
+        for (start, host, name) in [
+            (
+                ClusterStart::Managed,
+                "demo-0.demo-peers.shop.svc",
+                Some("shop/demo"),
+            ),
+            (
+                ClusterStart::Managed,
+                "a-peers-0.a-peers-peers.b-peers.svc",
+                Some("b-peers/a-peers"),
+            ),
+            (ClusterStart::Managed, "127.0.0.1", None),
+            (
+                with_token("shop"),
+                "demo-0.demo-peers.other.svc",
+                Some("shop"),
+            ),
+            (with_token(CLUSTER_TOKEN_DEFAULT), "a", None),
+            (with_token(""), "a", None),
+        ] {
+            let urls = [format!("https://{host}:2380")];
+            assert_eq!(start.cluster_name(&urls).as_deref(), name, "{host}");
+        }
     }
 }

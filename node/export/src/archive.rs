@@ -297,7 +297,9 @@ impl Archive {
     }
 }
 
-async fn read_all<T: DeserializeOwned>(mut cursor: Cursor<T>) -> Result<Vec<T>, DriverError> {
+pub(crate) async fn read_all<T: DeserializeOwned>(
+    mut cursor: Cursor<T>,
+) -> Result<Vec<T>, DriverError> {
     let mut found = Vec::new();
     while cursor.advance().await? {
         found.push(cursor.deserialize_current()?);

@@ -32,7 +32,7 @@ pub const REWARDS_COLLECTION: &str = "rewards";
 pub const INTERVALS_COLLECTION: &str = "intervals";
 /// Name of the collection of scoring settings.
 pub const SCORINGS_COLLECTION: &str = "scorings";
-/// Names of all collections.
+/// Names of the collections whose documents are made from batches.
 pub const COLLECTIONS: [&str; 3] = [
     REWARDS_COLLECTION,
     INTERVALS_COLLECTION,
@@ -159,7 +159,7 @@ pub fn documents(lineage: &str, row: &LedgerRow) -> Documents {
         schema,
         term: int64(row.batch.term),
         window: int64(row.batch.window.0),
-        at: DateTime::from_millis(int64(row.batch.at_unix_ms)),
+        at: date(row.batch.at_unix_ms),
         window_ms: int64(row.batch.window_ms),
         chain: row.chain.to_string(),
         member: member.map(|member| member.to_string()),
@@ -377,8 +377,12 @@ pub fn has_valid_hash(document: &Document) -> bool {
 /// Converts a number to BSON's only 64-bit integer type, which is signed. Larger numbers become the
 /// maximum. Only the reading of a broken clock can be that large, and the exact date is worthless
 /// then.
-fn int64(number: u64) -> i64 {
+pub(crate) fn int64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+pub(crate) fn date(unix_ms: u64) -> DateTime {
+    DateTime::from_millis(int64(unix_ms))
 }
 
 #[cfg(test)]

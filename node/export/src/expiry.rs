@@ -16,8 +16,8 @@ use crate::error::ExportError;
 
 /// Name of the collection with one record for each lineage.
 pub const LINEAGES_COLLECTION: &str = "lineages";
-/// `scorings` is not among them: its documents are few, and later scores can't be explained without
-/// them. Intervals go last, because they tell what is left to drop.
+/// `scorings` and `members` are not among them: their documents are few, and later scores can't be
+/// explained without them. Intervals go last, because they tell what is left to drop.
 pub(crate) const EXPIRING_COLLECTIONS: [&str; 2] = [REWARDS_COLLECTION, INTERVALS_COLLECTION];
 /// About the most documents that expire in one operation.
 const STEP_DOCUMENTS: u64 = 2_000;

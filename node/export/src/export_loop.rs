@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::error::with_causes;
 use crate::exporter::Exporter;
+use crate::members::Roster;
 use crate::tls::MongodbTls;
 use crate::upkeep::Upkeep;
 
@@ -59,6 +60,11 @@ pub trait BatchSource: Send + Sync + 'static {
         index: u64,
         max: usize,
     ) -> impl Future<Output = Result<Vec<LedgerRow>, ReadError>> + Send;
+
+    /// Returns what is known about the members. Without it, their names are not exported.
+    fn roster(&self) -> impl Future<Output = Option<Roster>> + Send {
+        async { None }
+    }
 }
 
 /// Where batches are exported to, and how long documents stay there.
@@ -230,6 +236,10 @@ impl<S: BatchSource> ExportLoop<S> {
         self.status.send_modify(|status| status.pending = pending);
         connection.upkeep.make_room(&rows).await?;
         connection.exporter.export(&rows).await?;
+        if let Some(roster) = self.source.roster().await {
+            let (upkeep, is_caught_up) = (&mut connection.upkeep, pending <= rows.len() as u64);
+            upkeep.name_members(&roster, &rows, is_caught_up).await;
+        }
         let warning = connection.upkeep.warning();
         *reusable = Some(connection);
         let Some(last) = rows.last() else {
@@ -283,6 +293,7 @@ impl<S: BatchSource> ExportLoop<S> {
         progress: &mut Progress,
     ) -> Result<(), AnyError> {
         connection.upkeep.expire().await;
+        connection.upkeep.recheck_members();
         self.restore_lost_documents(connection, progress).await?;
         connection.losses_checked_at = Instant::now();
         Ok(())

@@ -23,7 +23,9 @@ mod error;
 mod expiry;
 mod export_loop;
 mod exporter;
+mod history;
 mod indexes;
+mod members;
 mod own_thread;
 mod space;
 mod tls;
@@ -41,5 +43,6 @@ pub use export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
 pub use exporter::Exporter;
+pub use members::{MEMBERS_COLLECTION, Roster, StoredMember};
 pub use own_thread::export_on_own_thread;
 pub use tls::MongodbTls;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
+use crate::members::Roster;
 
 /// The driver's futures are deep, above all without optimisation. Only the pages in use cost memory.
 const STACK_BYTES: usize = 8 << 20;
@@ -71,6 +72,7 @@ trait DynSource: Send + Sync {
     fn mark(&self, index: u64) -> Boxed<'_, Result<(), CursorError>>;
     fn samples(&self, since_unix_ms: u64) -> Boxed<'_, Rows>;
     fn after(&self, index: u64, max: usize) -> Boxed<'_, Rows>;
+    fn members(&self) -> Boxed<'_, Option<Roster>>;
 }
 
 impl<S: BatchSource> DynSource for S {
@@ -88,6 +90,10 @@ impl<S: BatchSource> DynSource for S {
 
     fn after(&self, index: u64, max: usize) -> Boxed<'_, Rows> {
         Box::pin(self.exported_after(index, max))
+    }
+
+    fn members(&self) -> Boxed<'_, Option<Roster>> {
+        Box::pin(self.roster())
     }
 }
 
@@ -108,5 +114,9 @@ impl BatchSource for AnySource {
 
     async fn exported_after(&self, index: u64, max: usize) -> Rows {
         self.0.after(index, max).await
+    }
+
+    async fn roster(&self) -> Option<Roster> {
+        self.0.members().await
     }
 }

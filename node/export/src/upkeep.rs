@@ -1,4 +1,4 @@
-//! What the leader does in MongoDB besides writing: it keeps indexes, retention and free space.
+//! What the leader does in MongoDB besides writing: it keeps indexes, names, retention and free space.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,7 @@ use raftery_ledger::LedgerRow;
 use crate::archive::Archive;
 use crate::error::{ExportError, with_causes};
 use crate::indexes::IndexKeeper;
+use crate::members::{MemberKeeper, Roster};
 use crate::space::{Course, Space};
 
 /// Space is measured after this time, or after this many intervals (about 2 MB with their verdicts).
@@ -23,6 +24,7 @@ pub(crate) struct Upkeep {
     retention: Option<Duration>,
     drops_oldest: bool,
     indexes: IndexKeeper,
+    members: MemberKeeper,
     measured_at: Option<Instant>,
     unmeasured_intervals: u64,
     space_warning: Option<String>,
@@ -53,6 +55,7 @@ impl Upkeep {
             retention,
             drops_oldest,
             indexes: IndexKeeper::start(archive.clone(), retention).await,
+            members: MemberKeeper::Unread,
             measured_at: None,
             unmeasured_intervals: 0,
             space_warning: None,
@@ -100,12 +103,31 @@ impl Upkeep {
         Ok(())
     }
 
+    /// See [`MemberKeeper::update`].
+    pub(crate) async fn name_members(
+        &mut self,
+        roster: &Roster,
+        rows: &[LedgerRow],
+        is_caught_up: bool,
+    ) {
+        let update = self
+            .members
+            .update(&self.archive, roster, rows, is_caught_up);
+        update.await;
+    }
+
+    /// Makes the next [`Upkeep::name_members`] try again after a failure, and restore lost names.
+    pub(crate) fn recheck_members(&mut self) {
+        self.members = MemberKeeper::Unread;
+    }
+
     /// Returns what needs attention. The text contains no figure that keeps changing.
     pub(crate) fn warning(&self) -> Option<String> {
         let all = [
             self.space_warning.clone(),
             self.expiry_warning.clone(),
             self.indexes.warning(),
+            self.members.warning(),
         ];
         let all: Vec<String> = all.into_iter().flatten().collect();
         (!all.is_empty()).then(|| all.join("; "))

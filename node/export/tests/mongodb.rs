@@ -12,6 +12,7 @@ mod first_start;
 mod indexes;
 mod journal;
 mod losses;
+mod members;
 mod retention;
 mod schema_2;
 mod secondaries;
@@ -29,7 +30,8 @@ use mongodb::{Client, Collection};
 use raftery_behaviour::{MemberId, Observation, Reason, Rules, Scoring, Verdict, Window};
 use raftery_export::{
     BatchSource, Batches, CursorError, ExportError, ExportLoop, ExportSettings, ExportStatus,
-    Exporter, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, ReadError, SCHEMA_VERSION,
+    Exporter, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, ReadError, Roster,
+    SCHEMA_VERSION,
 };
 use raftery_ledger::{ChainHash, Ledger, LedgerBatch, LedgerRow, Rows};
 use raftery_rig::mongodb::MongodbServer;
@@ -343,6 +345,7 @@ struct FakeSource(Arc<Shared>);
 struct Shared {
     stored: Mutex<StoredLedger>,
     changed: Notify,
+    roster: Mutex<Option<Roster>>,
 }
 
 impl FakeSource {
@@ -361,6 +364,10 @@ impl FakeSource {
                 .apply_batch(row.index, row.batch.term, &row.batch, &Scoring::default());
         }
         self.0.changed.notify_one();
+    }
+
+    fn set_roster(&self, roster: Roster) {
+        *self.0.roster.lock().unwrap() = Some(roster);
     }
 
     fn exported_index(&self) -> u64 {
@@ -398,6 +405,10 @@ impl BatchSource for FakeSource {
     async fn exported_after(&self, index: u64, max: usize) -> Result<Vec<LedgerRow>, ReadError> {
         let stored = self.0.stored.lock().unwrap();
         stored.decode(stored.ledger.exported_after(index, max))
+    }
+
+    async fn roster(&self) -> Option<Roster> {
+        self.0.roster.lock().unwrap().clone()
     }
 }
 

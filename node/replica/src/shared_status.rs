@@ -5,12 +5,13 @@ mod of_driver;
 mod of_memory;
 mod of_store;
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use raftery_driver::Divergence;
 use raftery_driver::availability::{Availability, Shedding};
-use raftery_raft::LogIndex;
+use raftery_raft::{LogIndex, MemberId};
 use raftery_state::auth::Auth;
 use raftery_state::{Alarms, Members};
 use tokio::sync::{Notify, watch};
@@ -69,6 +70,8 @@ pub struct SharedStatus {
     /// Only health checks and requests for the alarms read this.
     alarms: Mutex<Alarms>,
     members: watch::Sender<Members>,
+    /// The names of the members that this process has seen leave, the latest first. The replicated state has none.
+    former_members: Mutex<VecDeque<(MemberId, String)>>,
     auth: watch::Sender<Arc<Auth>>,
     /// Whether `auth` is enabled. Requests read this without a lock.
     is_auth_enabled: AtomicBool,

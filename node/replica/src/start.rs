@@ -567,7 +567,12 @@ fn start_export(
         drops_oldest: config.ledger_drop_oldest,
     };
     let (proposer, state) = (Arc::clone(proposer), Arc::clone(state));
-    Some(export::start(settings, raft, proposer, state, applied))
+    let name = config
+        .start
+        .cluster_name(&config.initial_advertise_peer_urls);
+    Some(export::start(
+        settings, name, raft, proposer, state, applied,
+    ))
 }
 
 /// If the log lacks the last applied entry, restarts the log after that entry. Applied entries are

@@ -122,3 +122,14 @@ fn a_field_that_the_version_lacks_names_the_version() {
         assert_eq!(check(first), Ok(()));
     }
 }
+
+#[test]
+fn nodes_find_their_cluster_name_in_their_peer_url() {
+    let desired = DesiredCluster::example(json!({})).unwrap();
+    let name =
+        raftery_config::ClusterStart::Managed.cluster_name(&[super::names::peer_url(&desired, 1)]);
+    assert_eq!(
+        name,
+        Some(format!("{}/{}", desired.namespace(), desired.name()))
+    );
+}

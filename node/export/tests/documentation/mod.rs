@@ -1,18 +1,19 @@
 //! Tests of the manual: the sample data matches the current format, each query returns the
 //! documented result, and each field is described.
 //!
-//! `RAFTERY_UPDATE_DOCS=1` rewrites the sample data and the results.
+//! `RAFTERY_UPDATE_DOCS=1` rewrites the sample data, the results and the table of reasons.
 
+pub(crate) mod reasons;
 mod sample;
 
 use std::path::PathBuf;
 
-use mongodb::bson::{Bson, Document};
-use raftery_export::{COLLECTIONS, documents};
+use mongodb::bson::{Bson, Document, doc};
+use raftery_export::{COLLECTIONS, INTERVALS_COLLECTION, MEMBERS_COLLECTION, documents};
 
-use super::{LINEAGE, MongodbServer, collection};
+use super::{LINEAGE, MongodbServer, TestLoop, collection};
 
-const QUERIES: usize = 10;
+const QUERIES: usize = 11;
 const QUERIES_PAGE: &str = "examples/ledger/README.md";
 const SCHEMA_PAGE: &str = "docs/reference/ledger.md";
 
@@ -52,6 +53,8 @@ async fn the_documented_queries_return_the_documented_results() {
         let collection = collection(&server, name).await;
         collection.insert_many(documents).await.unwrap();
     }
+    let members = export_members(&server).await;
+    assert_content("examples/ledger/members.jsonl", &members);
     let page = std::fs::read_to_string(checkout(QUERIES_PAGE)).unwrap();
     let (before, queries) = page.split_once("### 1. ").unwrap();
     let (queries, after) = queries.split_once("\n## ").unwrap();
@@ -63,6 +66,8 @@ async fn the_documented_queries_return_the_documented_results() {
         let until_query = section.len() - from_query.len() + query.len() + "\n```\n".len();
         let results = results(&server, query).await;
         assert!(!results.is_empty(), "no result to {query}");
+        let is_named = |result: &String| result.contains("\"cluster\": \"");
+        assert!(results.iter().all(is_named), "no name in {results:?}");
         let heading = if count == 0 { "### 1. " } else { "### " };
         expected.push_str(&format!(
             "{heading}{}\n```json\n{}\n```\n\n",
@@ -74,13 +79,55 @@ async fn the_documented_queries_return_the_documented_results() {
     assert_eq!(count, QUERIES);
     expected.push_str(&format!("## {after}"));
     assert_content(QUERIES_PAGE, &expected);
+
+    // The other cluster has a window with this number in the same term.
+    let window = doc! { "_id.lineage": LINEAGE, "term": 2, "window": 4 };
+    let intervals = collection(&server, INTERVALS_COLLECTION).await;
+    intervals.delete_many(window).await.unwrap();
+    let (_, section) = queries.split_once("window missing").unwrap();
+    let query = section.split("```").nth(1).unwrap();
+    let gaps = results(&server, query.trim_start_matches("js").trim()).await;
+    assert!(gaps[0].contains(r#""windows": 9, "last": 9"#), "{gaps:?}");
+}
+
+/// Lets the export name the members of the sample, and returns their documents for mongoimport.
+async fn export_members(server: &MongodbServer) -> String {
+    for cluster in sample::clusters() {
+        let mut export = TestLoop::leading(&server.uri(), |settings| {
+            cluster.lineage.clone_into(&mut settings.lineage);
+        });
+        let last_index = cluster.rows.last().unwrap().index;
+        export.source.set_roster(cluster.roster);
+        export.source.append_rows(cluster.rows);
+        export
+            .until("the export", |status| status.exported_index == last_index)
+            .await;
+    }
+    let members = collection(server, MEMBERS_COLLECTION).await;
+    let mut cursor = members.find(doc! {}).sort(doc! { "_id": 1 }).await.unwrap();
+    let mut text = String::new();
+    while cursor.advance().await.unwrap() {
+        text += &extended_json(&Bson::Document(cursor.deserialize_current().unwrap()));
+        text.push('\n');
+    }
+    text
 }
 
 #[test]
 fn every_field_of_a_document_is_documented() {
     let page = std::fs::read_to_string(checkout(SCHEMA_PAGE)).unwrap();
-    let made = documents(LINEAGE, &sample::rows()[0]);
-    let all = [made.rewards, made.intervals, made.scorings].concat();
+    let made = documents(LINEAGE, &sample::clusters()[0].rows[0]);
+    let members = std::fs::read_to_string(checkout("examples/ledger/members.jsonl")).unwrap();
+    let members = members
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap());
+    let all = [
+        made.rewards,
+        made.intervals,
+        made.scorings,
+        members.collect(),
+    ]
+    .concat();
     for field in all.iter().flat_map(|document| document.keys()) {
         // The docs name only the first field of `…_p50_us`, `…_p95_us` and `…_max_us`.
         let short = ["_p95_us", "_max_us"]
@@ -132,8 +179,11 @@ fn plain_json(value: &Bson) -> String {
 /// Returns the sample data of a collection for mongoimport: one document per line.
 fn sample_data(name: &str) -> String {
     let mut text = String::new();
-    for row in sample::rows() {
-        let made = documents(LINEAGE, &row);
+    let clusters = sample::clusters();
+    let all = clusters
+        .iter()
+        .flat_map(|it| it.rows.iter().map(|row| documents(it.lineage, row)));
+    for made in all {
         let made = match name {
             "rewards" => made.rewards,
             "intervals" => made.intervals,

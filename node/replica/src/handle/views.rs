@@ -8,7 +8,7 @@ use raftery_fs::RealFs;
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson, RowJson, StandingJson};
 use raftery_proto::insight::StoredMemory;
 use raftery_raft::{MemberId, Membership, PeerProgress, PeerState};
-use raftery_state::{ClusterVersion, Growth, LocatedRows, Members, StateError};
+use raftery_state::{ClusterState, ClusterVersion, Growth, LocatedRows, Members, StateError};
 use raftery_store::OperationCounts;
 
 use super::Handle;
@@ -151,7 +151,7 @@ impl Handle {
             (id.0, (score, ledger.last_verdict(id).cloned()))
         };
         LedgerStatus {
-            scores: ledger.scores().map(score).collect(),
+            scores: scores_of_members(&state.cluster).map(score).collect(),
             mongodb: has_mongodb,
             last_index: ledger.last_index(),
             exported_index: ledger.exported_index(),
@@ -281,6 +281,19 @@ impl Handle {
         }))
     }
 
+    /// Returns the members that this process has seen leave, the latest first.
+    #[must_use]
+    pub fn former_members(&self) -> Vec<MemberJson> {
+        let running = self.running_cell().get().into_iter();
+        let former = running.flat_map(|running| running.shared.former_members());
+        let member = |(id, name): (MemberId, String)| MemberJson {
+            id: raftery_behaviour::MemberId(id.0),
+            name,
+            standing: None,
+        };
+        former.map(member).collect()
+    }
+
     /// Returns a ledger page without rows, and the location of its rows on the disk.
     async fn ledger_page_without_rows(
         running: &RunningMember,
@@ -300,7 +313,7 @@ impl Handle {
             .iter()
             .map(|(id, record)| (id.0, record.name.as_str()));
         let mut members: BTreeMap<u64, &str> = names.collect();
-        for (id, _) in ledger.scores() {
+        for (id, _) in scores_of_members(cluster) {
             members.entry(id.0).or_default();
         }
         let member = |(id, name): (u64, &str)| {
@@ -394,8 +407,21 @@ impl Handle {
     }
 }
 
+/// Returns the scores, except those of removed members. A batch that follows a removal in the log may still
+/// have verdicts on that member, and gives it a new score that counts only these. The replicated state must
+/// keep such a score, because all versions have to apply a batch alike.
+fn scores_of_members(
+    cluster: &ClusterState,
+) -> impl Iterator<Item = (raftery_behaviour::MemberId, Score)> {
+    let removed = &cluster.membership.removed;
+    let scores = cluster.ledger.scores();
+    scores.filter(|(id, _)| !removed.contains(&MemberId(id.0)))
+}
+
 #[cfg(test)]
 mod tests {
+    use raftery_behaviour::{Reason, Rules, Scoring, Window};
+    use raftery_ledger::LedgerBatch;
     use raftery_raft::LogIndex;
 
     use super::*;
@@ -416,5 +442,33 @@ mod tests {
             &peer(30, PeerState::Snapshot { pending }),
             50
         ));
+    }
+
+    #[test]
+    fn a_late_batch_gives_a_removed_member_no_score() {
+        let verdict = |id| Verdict {
+            member: raftery_behaviour::MemberId(id),
+            points: -20,
+            reason: Reason::Unreachable {
+                last_heard_ms: None,
+            },
+        };
+        let batch = LedgerBatch {
+            rules: Rules::HIGHEST,
+            term: 1,
+            window: Window(0),
+            at_unix_ms: 0,
+            window_ms: 1_000,
+            scoring: None,
+            verdicts: vec![verdict(1), verdict(2)],
+            intervals: Vec::new(),
+        };
+        let mut cluster = ClusterState::default();
+        cluster.membership.removed.insert(MemberId(2));
+        cluster
+            .ledger
+            .apply_batch(5, 1, &batch, &Scoring::default());
+        let shown: Vec<u64> = scores_of_members(&cluster).map(|(id, _)| id.0).collect();
+        assert_eq!(shown, [1]);
     }
 }

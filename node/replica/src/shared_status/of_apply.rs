@@ -3,11 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raftery_raft::MemberId;
 use raftery_state::auth::Auth;
 use raftery_state::{Alarms, ClusterVersion, Leases, Members};
 use tokio::sync::watch;
 
 use super::{NOT_POISONED, SharedStatus};
+
+/// The operator replaces two members an hour by default, and the ledger covers twelve hours.
+const FORMER_MEMBERS_MAX: usize = 128;
 
 impl SharedStatus {
     /// Updates the values that applied entries change.
@@ -117,7 +121,20 @@ impl SharedStatus {
     }
 
     pub(crate) fn set_members(&self, members: Members) {
+        let mut former = self.former_members.lock().expect(NOT_POISONED);
+        for (id, record) in self.members.borrow().iter() {
+            if !members.contains_key(id) {
+                former.push_front((*id, record.name.clone()));
+            }
+        }
+        former.truncate(FORMER_MEMBERS_MAX);
         self.members.send_replace(members);
+    }
+
+    /// Returns the IDs and names of the members that this process has seen leave, the latest first.
+    pub(crate) fn former_members(&self) -> Vec<(MemberId, String)> {
+        let former = self.former_members.lock().expect(NOT_POISONED);
+        former.iter().cloned().collect()
     }
 
     /// Returns the applied records of the members. A long read of the state doesn't delay access to them.

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raftery_behaviour::MemberId;
 use raftery_export::{
-    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, ReadError,
+    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, ReadError, Roster,
     export_on_own_thread,
 };
 use raftery_fs::RealFs;
@@ -45,6 +46,7 @@ struct AppliedLedger {
     state: Arc<StateLock>,
     applied: watch::Receiver<LogIndex>,
     proposer: Arc<Proposer>,
+    cluster_name: Option<String>,
     /// The first index of the gap that was last logged; 0 if none was.
     logged_gap: AtomicU64,
 }
@@ -118,12 +120,29 @@ impl BatchSource for AppliedLedger {
         let rows = self.locate_rows(|ledger| ledger.exported_after(index, max));
         read_ledger_rows(rows.await).await
     }
+
+    async fn roster(&self) -> Option<Roster> {
+        let former = self.proposer.shared.former_members();
+        let cluster = &state_lock::lock_for_reading(&self.state).await.cluster;
+        let current = cluster
+            .members
+            .iter()
+            .map(|(id, it)| (*id, it.name.clone()));
+        let names = former.into_iter().chain(current);
+        let removed = cluster.membership.removed.iter();
+        let mut roster = Roster::default();
+        roster.cluster.clone_from(&self.cluster_name);
+        roster.names = names.map(|(id, name)| (MemberId(id.0), name)).collect();
+        roster.removed = removed.map(|id| MemberId(id.0)).collect();
+        Some(roster)
+    }
 }
 
 /// Starts the task that exports the ledger while this member leads.
 #[must_use]
 pub(crate) fn start(
     settings: ExportSettings,
+    cluster_name: Option<String>,
     mut raft: watch::Receiver<Status>,
     proposer: Arc<Proposer>,
     state: Arc<StateLock>,
@@ -133,6 +152,7 @@ pub(crate) fn start(
         state,
         applied,
         proposer,
+        cluster_name,
         logged_gap: AtomicU64::new(0),
     };
     let (leads, is_leading) = watch::channel(false);

@@ -35,6 +35,7 @@ mod large_revisions;
 mod lease_outages;
 mod leases;
 mod ledger;
+mod ledger_names;
 mod ledger_verified;
 mod live_move;
 mod logins;
