@@ -32,6 +32,16 @@ pub struct Mongodb {
 }
 
 impl Mongodb {
+    /// Checks that the server responds, and lets the user read verdicts.
+    ///
+    /// # Errors
+    /// If it does not, or if the files are wrong. No error contains the connection string.
+    pub async fn check(&self) -> Result<()> {
+        let archive = self.connect(0).await?;
+        archive.documents(REWARDS_COLLECTION, 0, 0).await?;
+        Ok(())
+    }
+
     /// Only reads the files. The first query contacts a server.
     pub(crate) async fn connect(&self, lineage: u64) -> Result<Archive> {
         Ok(

@@ -67,6 +67,11 @@ impl Ledger {
         }
     }
 
+    /// Returns the MongoDB, and the lineage of this cluster's documents in it.
+    pub(crate) fn export(&self) -> Option<(&Mongodb, u64)> {
+        Some((self.mongodb.as_ref()?, self.lineage.get()))
+    }
+
     /// Returns the chart of `span_ms` up to a time, or up to now.
     pub(crate) async fn behaviour(&self, span_ms: u64, end_ms: Option<u64>) -> Result<Behaviour> {
         let span_ms = span_ms.clamp(SPAN_MS_MIN, SPAN_MS_MAX);

@@ -27,6 +27,7 @@ mod manual;
 mod members;
 mod overview;
 mod pages;
+mod penalties;
 mod play;
 mod requests;
 mod served;
@@ -115,6 +116,13 @@ impl Console {
     /// Gives the page the buttons of a playground. Only the first call counts.
     pub fn send_commands_to(&self, playground: tokio::sync::mpsc::Sender<Play>) {
         self.pages.playground.get_or_init(|| playground);
+    }
+
+    /// Runs a playground's example queries in MongoDB, and returns them with their results. Returns `None` if this
+    /// console has no MongoDB.
+    pub async fn query_penalties(&self) -> Option<Result<String>> {
+        let (mongodb, lineage) = self.pages.ledger.export()?;
+        Some(penalties::query(mongodb, lineage).await)
     }
 
     /// Follows the cluster, and serves browsers.

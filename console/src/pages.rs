@@ -69,7 +69,7 @@ pub(crate) enum Question {
 
 pub(crate) struct Pages {
     members: Rc<Members>,
-    ledger: Ledger,
+    pub(crate) ledger: Ledger,
     pub(crate) playground: OnceCell<tokio::sync::mpsc::Sender<Play>>,
 }
 

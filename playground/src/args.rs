@@ -12,6 +12,7 @@ use clap::Args;
 #[command(after_help = "\
 Examples:
   raftery playground
+  raftery playground --mongodb                also exports rewards and penalties to a local MongoDB
   raftery playground --no-load --port 8080    an empty cluster for your own clients")]
 pub struct PlaygroundArgs {
     /// Port of 127.0.0.1 for the console [default: any free one].
@@ -23,4 +24,8 @@ pub struct PlaygroundArgs {
     /// Leave the cluster empty and idle.
     #[arg(long)]
     pub(crate) no_load: bool,
+    /// Export rewards, penalties and intervals to the MongoDB with this connection string. Without a URI, start a local
+    /// server, whose data is deleted at the end. That needs mongod on the PATH, or its path in $RAFTERY_MONGOD.
+    #[arg(long, value_name = "URI")]
+    pub(crate) mongodb: Option<Option<String>>,
 }

@@ -15,6 +15,7 @@ Type a command and press Enter. Without a number from 1 to 3, a fault hits the l
   delete             delete all keys under /shop/products/
   undo               bring these keys back
   status             show roles and scores
+  query              show the penalties in MongoDB, with the option --mongodb
   quit               stop the members and delete their data, like Ctrl-C";
 
 /// Members are named by their positions.
@@ -28,6 +29,7 @@ pub(super) enum Command {
     Delete,
     Undo,
     Status,
+    Query,
     Help,
     Quit,
 }
@@ -39,7 +41,8 @@ impl Command {
             [] => Self::Nothing,
             ["delete"] => Self::Delete,
             ["undo" | "rewind"] => Self::Undo,
-            ["status"] => Self::Status,
+            ["status" | "scores"] => Self::Status,
+            ["query"] => Self::Query,
             ["help" | "?"] => Self::Help,
             ["quit" | "exit" | "q"] => Self::Quit,
             ["heal"] | ["heal", "all"] => Self::Heal(None),

@@ -4,11 +4,13 @@ mod args;
 mod commands;
 mod load;
 mod member;
+mod mongodb;
 mod news;
 mod products;
 mod relay;
 
 use std::io::{self, BufRead, IsTerminal, Write};
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use tokio::time::{Instant, interval, sleep, sleep_until};
 pub use self::args::PlaygroundArgs;
 use self::commands::{Command, HELP};
 use self::member::{Fault, Member};
+use self::mongodb::Server;
 use self::news::News;
 use self::products::Products;
 
@@ -49,12 +52,11 @@ pub async fn run(args: &PlaygroundArgs) -> Result<()> {
         "Starting three members in {}",
         directory.path().display()
     ))?;
-    let mut members = Member::plan_cluster(&program, directory.path())?;
+    // The processes are killed when `play` ends or is dropped.
     let played = tokio::select! {
-        played = play(args, &mut members) => played,
+        played = play(args, &program, directory.path()) => played,
         _ = stop => Ok(()),
     };
-    drop(members);
     directory
         .close()
         .context("cannot delete the data of the members")?;
@@ -64,7 +66,30 @@ pub async fn run(args: &PlaygroundArgs) -> Result<()> {
     Ok(())
 }
 
-async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
+async fn play(args: &PlaygroundArgs, program: &Path, directory: &Path) -> Result<()> {
+    let is_local = matches!(args.mongodb, Some(None));
+    let mut server = is_local.then(|| Server::start(directory)).transpose()?;
+    let (uri, export) = match (&mut server, &args.mongodb) {
+        (Some(server), _) => {
+            server.wait_until_listening().await?;
+            (Some(server.uri()), format!("MongoDB:  {}\n", server.uri()))
+        }
+        // This URI may contain a password.
+        (None, Some(uri)) => (
+            uri.clone(),
+            "MongoDB:  your server, which keeps the documents after the playground exits\n"
+                .to_owned(),
+        ),
+        (None, None) => (None, String::new()),
+    };
+    let mut members = Member::plan_cluster(program, directory)?;
+    let mut mongodb = None;
+    if let Some(uri) = uri {
+        let uri_file = &mongodb
+            .insert(mongodb::connect(&uri, directory).await?)
+            .uri_file;
+        members.iter_mut().for_each(|it| it.export_to(uri_file));
+    }
     members.iter_mut().try_for_each(Member::heal)?;
     let urls = Vec::from_iter(members.iter().map(Member::client_url));
     let endpoints = Rc::new(Endpoints {
@@ -97,9 +122,9 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
         "None",
         "The playground deletes its data when it exits.",
     ));
-    let console = Console::start(Rc::new(cluster), args.port, None).await?;
+    let console = Console::start(Rc::new(cluster), args.port, mongodb).await?;
     say(&format!(
-        "\nConsole:  {}\nClients:  export ETCDCTL_ENDPOINTS={}\n\n{HELP}\n",
+        "\nConsole:  {}\nClients:  export ETCDCTL_ENDPOINTS={}\n{export}\n{HELP}\n",
         console.url(),
         urls.join(",")
     ))?;
@@ -108,7 +133,7 @@ async fn play(args: &PlaygroundArgs, members: &mut [Member]) -> Result<()> {
         never = console.run() => match never {},
         never = load::run(&endpoints), if !args.no_load => match never {},
         never = products.stock(), if !args.no_load => match never {},
-        ended = converse(&console, members, &products) => ended,
+        ended = converse(&console, &mut members, &products) => ended,
     }
 }
 
@@ -173,7 +198,7 @@ async fn obey(
     products: &Products,
 ) -> Result<Option<String>> {
     let (command, overview) = (Command::parse(line)?, console.overview());
-    if matches!(command, Command::Delete | Command::Undo) {
+    if matches!(command, Command::Delete | Command::Undo | Command::Query) {
         // A member with a slow CPU would otherwise stay stopped until the command has ended.
         members
             .iter()
@@ -186,6 +211,10 @@ async fn obey(
         Command::Delete => products.delete().await?,
         Command::Undo => products.undo().await?,
         Command::Status => overview.table(),
+        Command::Query => console.query_penalties().await.context(
+            "This playground does not export to MongoDB. Start it with the option --mongodb, as in `make run \
+             ARGS=--mongodb`.",
+        )??,
         Command::Harm(fault, position) => {
             let leader = overview
                 .members

@@ -50,7 +50,6 @@ pub(super) struct Member {
     faults: BTreeSet<Fault>,
 }
 
-/// Looks beside this program, and then on the PATH.
 pub(super) fn find_program(named: Option<&Path>) -> Result<PathBuf> {
     if let Some(path) = named {
         ensure!(
@@ -60,20 +59,24 @@ pub(super) fn find_program(named: Option<&Path>) -> Result<PathBuf> {
         );
         return Ok(std::path::absolute(path)?);
     }
-    let beside = std::env::current_exe()
-        .ok()
-        .map(|own| own.with_file_name(PROGRAM));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|directory| directory.join(PROGRAM));
-    let found = beside
-        .into_iter()
-        .chain(on_path)
-        .find(|file| file.is_file());
-    found.with_context(|| {
+    find_installed(PROGRAM).with_context(|| {
         format!(
             "{PROGRAM} is neither in the directory of this binary nor on the PATH; name it with --node-program"
         )
     })
+}
+
+/// Looks beside this program, and then on the PATH.
+pub(super) fn find_installed(name: &str) -> Option<PathBuf> {
+    let beside = std::env::current_exe()
+        .ok()
+        .map(|own| own.with_file_name(name));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&path).map(|directory| directory.join(name));
+    beside
+        .into_iter()
+        .chain(on_path)
+        .find(|file| file.is_file())
 }
 
 impl Member {
@@ -110,6 +113,8 @@ impl Member {
                 &peer_url,
             ]);
             command.args(["--segment-bytes=4194304", "--auto-compaction-retention=10m"]);
+            // This is the cluster's name in MongoDB.
+            command.arg("--initial-cluster-token=playground");
             command.arg("--data-dir").arg(directory.join(&name));
             command.arg("--test-playground-file").arg(&delay_file);
             let log_file = directory.join(format!("{name}.log"));
@@ -131,6 +136,11 @@ impl Member {
             }
         };
         Ok((0..MEMBERS).map(member).collect())
+    }
+
+    /// Takes effect at the next start.
+    pub(super) fn export_to(&mut self, uri_file: &Path) {
+        self.command.arg("--ledger-mongodb-uri-file").arg(uri_file);
     }
 
     pub(super) fn client_url(&self) -> String {
@@ -222,9 +232,7 @@ impl Member {
             return Ok(());
         };
         (self.process, self.relay) = (None, None);
-        let log = fs::read_to_string(&self.log_file).unwrap_or_default();
-        let lines = Vec::from_iter(log.lines());
-        let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+        let last = last_lines(&self.log_file);
         // With this code, the node refuses its flags.
         let advice = match status.code() {
             Some(2) => " It must have the same version as this binary.",
@@ -252,12 +260,18 @@ impl Drop for Member {
     }
 }
 
+pub(super) fn last_lines(log_file: &Path) -> String {
+    let log = fs::read_to_string(log_file).unwrap_or_default();
+    let lines = Vec::from_iter(log.lines());
+    lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n")
+}
+
 fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
 /// Begins at a random port, so that playgrounds that start together choose different ones.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
+pub(super) fn free_ports(count: usize) -> Result<Vec<u16>> {
     let first = getrandom::u32().map_err(std::io::Error::other)? as usize % PORTS.len();
     let candidates = PORTS.cycle().skip(first).take(PORTS.len());
     let free = candidates.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
