@@ -1,6 +1,6 @@
 // The page Behaviour: requests, resources and scores over time, verdicts with their evidence and their consequences, and round trips.
 
-import { chart } from "./chart.js";
+import { chart, colour } from "./chart.js";
 import { h, note, problem, section, shown, table } from "./dom.js";
 import { clock, count, counted, day, duration, MISSING, rounded, signed, words } from "./format.js";
 import { requestPlots, resourcePlots, scorePlots } from "./plots.js";
@@ -180,6 +180,11 @@ function scores(behaviour) {
   ];
   return [
     problem(behaviour.problem && `${behaviour.problem}, so the newest verdicts are missing`),
+    h(
+      "p",
+      { class: "legend members" },
+      behaviour.lines.map((line, at) => h("span", { key: line.member }, h("i", { class: colour(at) }), line.name)),
+    ),
     h(
       "div",
       { class: "charts" },

@@ -22,8 +22,9 @@ const PAGES = [
 ];
 /** @type {typeof PAGES} Findings link to these pages, and the navigation omits them. */
 const MANUAL = [
-  ["Runbooks", manualPage("runbooks")],
-  ["Troubleshoot", manualPage("troubleshoot")],
+  ["Runbooks", manualPage("guides/runbooks/")],
+  ["Troubleshoot", manualPage("guides/troubleshoot/")],
+  ["Manual", manualPage("")],
 ];
 const GONE = {
   level: /** @type {Level} */ ("bad"),
@@ -32,7 +33,7 @@ const GONE = {
 };
 
 function draw() {
-  const [name, detail = ""] = location.hash.slice(1).split("/");
+  const [name, ...detail] = location.hash.slice(1).split("/");
   const [title, page] = [...PAGES, ...MANUAL].find(([title]) => title.toLowerCase() === name) ?? [
     "Overview",
     overviewPage,
@@ -57,7 +58,7 @@ function draw() {
       !isServed() && h("p", { class: "problem" }, `${GONE.title}. ${GONE.text}`),
       reading.answer?.isPlayground && (page === overviewPage || page === behaviourPage) && playPanel(reading.answer),
       reading.answer?.isPlayground && page === changesPage && undoPanel(refreshChanges),
-      reading.answer ? page(reading.answer, detail) : shown(reading, () => null),
+      reading.answer ? page(reading.answer, detail.join("/")) : shown(reading, () => null),
     ),
   ]);
 }

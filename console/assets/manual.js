@@ -1,25 +1,49 @@
-// A section of the runbooks or of the troubleshooting guide. The server has converted it into elements.
+// A page of the manual, or a section of one. The server has converted it into elements.
 
 import { h, note, shown } from "./dom.js";
 import { read } from "./source.js";
 
+let hasScrolled = false;
+addEventListener("hashchange", () => {
+  hasScrolled = false;
+});
+
 /**
- * @param {string} page
- * @returns {(overview: Overview, anchor: string) => Content}
+ * @param {string} prefix together with the detail, it gives the name of a page, a slash and an anchor
+ * @returns {(overview: Overview, detail: string) => Content}
  */
-export function manualPage(page) {
-  return (_overview, anchor) =>
-    h(
+export function manualPage(prefix) {
+  return (_overview, detail) => {
+    const path = prefix + detail;
+    const slash = path.lastIndexOf("/");
+    const [page, anchor] = [path.slice(0, slash), path.slice(slash + 1)];
+    const reading = read("manual", { page, anchor }, Infinity);
+    if (reading.answer && !hasScrolled) {
+      hasScrolled = true;
+      queueMicrotask(() => scrollToAnchor(anchor));
+    }
+    return h(
       "section",
-      { key: anchor, class: "manual" },
-      shown(read("manual", { page, anchor }, Infinity), (content) => content),
+      { key: path, class: "manual" },
+      shown(reading, (content) => content),
       note([
-        "The commands assume a RaftCluster named demo, or the systemd unit raftery-node. Names in brackets refer to other pages of the manual, which is part of each release. ",
+        "The commands assume a RaftCluster named demo, or the systemd unit raftery-node. ",
+        anchor && [h("a", { href: `#manual/${page}/` }, "Whole page"), " · "],
         h("a", { href: "#runbooks" }, "All runbooks"),
         " · ",
         h("a", { href: "#troubleshoot" }, "Troubleshooting"),
+        " · ",
+        h("a", { href: "#manual/README/" }, "Contents"),
       ]),
     );
+  };
+}
+
+/** @param {string} anchor */
+function scrollToAnchor(anchor) {
+  const target = document.querySelector(`[data-anchor="${CSS.escape(anchor)}"]`);
+  if (target) target.scrollIntoView();
+  else scrollTo(0, 0);
 }
 
 /**

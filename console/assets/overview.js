@@ -10,6 +10,11 @@ import { quotaSection } from "./quotas.js";
 const SIGNS = { good: "✓", plain: "•", warning: "!", bad: "✕" };
 /** A percentile with this value lies above the last bucket of its histogram. */
 const ABOVE_BUCKETS = 2 ** 32 - 1;
+/** @type {[string, string][]} The words with which findings refer to other pages than Behaviour. */
+const LISTS = [
+  [" lists the slowest requests", "Requests"],
+  [" lists the clients", "Clients"],
+];
 
 /**
  * @param {Overview} overview
@@ -106,7 +111,20 @@ function finding(it) {
  * @returns {Content}
  */
 function withCommands(text) {
-  return text.split("`").map((part, at) => (at % 2 === 1 ? h("code", {}, part) : withLocalTimes(part)));
+  return text.split("`").map((part, at, parts) => {
+    if (at % 2 === 0) return withLocalTimes(part);
+    return /^(kubectl )?raftery console\b/.test(part) ? pageLink(parts[at + 1] ?? "") : h("code", {}, part);
+  });
+}
+
+/**
+ * Replaces the command that opens the console, which the reader has already run.
+ * @param {string} rest the rest of the sentence, which says what the console shows
+ * @returns {Content}
+ */
+function pageLink(rest) {
+  const page = LISTS.find(([text]) => rest.startsWith(text))?.[1] ?? "Behaviour";
+  return h("a", { href: `#${page.toLowerCase()}` }, "This console");
 }
 
 /**

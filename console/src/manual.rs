@@ -1,4 +1,4 @@
-//! The runbooks and the troubleshooting guide, which are part of the binary so that they work offline.
+//! The manual, which is part of the binary so that the runbooks, and the pages that they link to, work offline.
 //!
 //! The browser accepts no markup from strings, so a section is sent as a tree of elements.
 
@@ -9,14 +9,8 @@ use anyhow::{Context, Result};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use serde::Serialize;
 
-/// Each name is that of a file in the manual, and of a page of the console.
-const PAGES: [(&str, &str); 2] = [
-    ("runbooks", include_str!("../../docs/guides/runbooks.md")),
-    (
-        "troubleshoot",
-        include_str!("../../docs/guides/troubleshoot.md"),
-    ),
-];
+/// The name and the text of each page. A name is a path below `docs/` without `.md`, such as `guides/runbooks`.
+static PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// Follows the types `Tag` and `Content` of the browser.
 #[derive(Debug, Serialize)]
@@ -32,46 +26,55 @@ pub(crate) enum Node {
 
 /// A parsed page.
 struct Page {
-    name: &'static str,
     events: Vec<Event<'static>>,
-    /// The events of each section, by its anchor. The empty anchor names the whole page.
+    /// The events of each section, by its anchors. The empty anchor names the whole page.
     sections: BTreeMap<String, Range<usize>>,
 }
 
 /// Returns a section with its heading and its subsections.
-pub(crate) fn section(page: &str, anchor: &str) -> Result<Vec<Node>> {
-    let pages = PAGES.map(Page::parse);
-    let (page, range) =
-        find(&pages, page, anchor).context("this version of the manual has no such section")?;
-    let mut events = page.events[range].iter();
-    Ok(nodes(&mut events, "td", &|url| {
-        link(&pages, page.name, url)
-    }))
+pub(crate) fn section(name: &str, anchor: &str) -> Result<Vec<Node>> {
+    let page = Page::parse(markdown(name).context("this version of the manual has no such page")?);
+    let range = page.sections.get(anchor);
+    let range = range.context("this version of the manual has no such section")?;
+    Ok(nodes(&mut page.events[range.clone()].iter(), "td", name))
 }
 
-fn find<'a>(pages: &'a [Page], name: &str, anchor: &str) -> Option<(&'a Page, Range<usize>)> {
-    let page = pages.iter().find(|page| page.name == name)?;
-    Some((page, page.sections.get(anchor)?.clone()))
+fn markdown(name: &str) -> Option<&'static str> {
+    PAGES.iter().find(|page| page.0 == name).map(|page| page.1)
 }
 
 impl Page {
-    fn parse((name, markdown): (&'static str, &'static str)) -> Self {
+    fn parse(markdown: &'static str) -> Self {
         let events = Vec::from_iter(Parser::new_ext(markdown, Options::ENABLE_TABLES));
         let headings = Vec::from_iter(events.iter().enumerate().filter_map(|it| match it {
             (at, Event::Start(Tag::Heading { level, .. })) => Some((at, *level)),
             _ => None,
         }));
-        let mut sections = BTreeMap::from([(String::new(), 0..events.len())]);
-        for &(start, level) in &headings {
-            let next = headings.iter().find(|it| it.0 > start && it.1 <= level);
-            let range = start..next.map_or(events.len(), |it| it.0);
-            sections.entry(anchor(&events[start..])).or_insert(range);
+        let mut current = 0..events.len();
+        let mut sections = BTreeMap::from([(String::new(), current.clone())]);
+        // An `<a id>` belongs to the section of the next text, which may be a heading.
+        let mut ids = Vec::new();
+        for (start, event) in events.iter().enumerate() {
+            match event {
+                Event::Start(Tag::Heading { level, .. }) => {
+                    let next = headings.iter().find(|it| it.0 > start && it.1 <= *level);
+                    current = start..next.map_or(events.len(), |it| it.0);
+                    let first = anchor(&events[start..]);
+                    let (mut unique, mut repeats) = (first.clone(), 0);
+                    while sections.contains_key(&unique) {
+                        repeats += 1;
+                        unique = format!("{first}-{repeats}");
+                    }
+                    sections.insert(unique, current.clone());
+                }
+                Event::Html(html) | Event::InlineHtml(html) => ids.extend(html_anchors(html)),
+                _ => {}
+            }
+            if matches!(event, Event::Text(_) | Event::Code(_)) || start + 1 == events.len() {
+                sections.extend(ids.drain(..).map(|id| (id.to_owned(), current.clone())));
+            }
         }
-        Self {
-            name,
-            events,
-            sections,
-        }
+        Self { events, sections }
     }
 }
 
@@ -85,29 +88,48 @@ fn anchor(events: &[Event]) -> String {
     String::from_iter(texts).replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
 }
 
-/// Returns the element, and its attribute, for a link on the page `from`. A link to a page that the binary lacks
-/// becomes text that names that page.
-fn link(pages: &[Page], from: &str, url: &str) -> (&'static str, (&'static str, String)) {
+fn html_anchors(html: &str) -> impl Iterator<Item = &str> {
+    (html.split("<a id=\"").skip(1)).filter_map(|rest| rest.split('"').next())
+}
+
+/// Returns the element, and its attribute, for a link on the page `from`. A link to another file of the repository
+/// becomes plain text, with the file's path as its tooltip.
+fn link(from: &str, url: &str) -> (&'static str, (&'static str, String)) {
+    if url.starts_with("https://") {
+        return ("a", ("href", url.to_owned()));
+    }
     let (file, anchor) = url.split_once('#').unwrap_or((url, ""));
-    let name = match file.trim_end_matches(".md") {
-        "" => from,
-        name => name,
+    let path = match file {
+        "" => format!("docs/{from}.md"),
+        _ => normalise(&format!("docs/{from}/../{file}")),
     };
-    match find(pages, name, anchor) {
-        Some(_) => ("a", ("href", format!("#{name}/{anchor}"))),
-        None => {
-            let path =
-                (name.strip_prefix("../")).map_or_else(|| format!("guides/{name}"), str::to_owned);
-            ("span", ("data-manual", path))
+    let name = path.strip_prefix("docs/").map(|it| {
+        it.strip_suffix(".md")
+            .map_or_else(|| format!("{it}/README"), str::to_owned)
+    });
+    match name.filter(|name| markdown(name).is_some()) {
+        Some(name) => ("a", ("href", format!("#manual/{name}/{anchor}"))),
+        None => ("span", ("title", path)),
+    }
+}
+
+fn normalise(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => parts.truncate(parts.len().saturating_sub(1)),
+            _ => parts.push(part),
         }
     }
+    parts.join("/")
 }
 
 /// Converts the events up to the end of the current element. `cell` is the element for the cells of a table.
 fn nodes<'a>(
     events: &mut impl Iterator<Item = &'a Event<'static>>,
     cell: &'static str,
-    link: &impl Fn(&str) -> (&'static str, (&'static str, String)),
+    page: &str,
 ) -> Vec<Node> {
     let element = |name, attribute: Option<_>, children| Node::Element {
         name,
@@ -121,6 +143,7 @@ fn nodes<'a>(
                 let (name, attribute) = match tag {
                     Tag::Heading { .. } => ("h2", None),
                     Tag::Paragraph => ("p", None),
+                    Tag::BlockQuote(_) => ("blockquote", None),
                     Tag::CodeBlock(_) => ("pre", Some(("tabindex", "0".to_owned()))),
                     Tag::List(Some(first)) => ("ol", Some(("start", first.to_string()))),
                     Tag::List(None) => ("ul", None),
@@ -131,19 +154,24 @@ fn nodes<'a>(
                     Tag::Emphasis => ("i", None),
                     Tag::Strong => ("strong", None),
                     Tag::Link { dest_url, .. } => {
-                        let (name, attribute) = link(dest_url);
+                        let (name, attribute) = link(page, dest_url);
                         (name, Some(attribute))
                     }
                     _ => ("span", None),
                 };
                 let cell = if *tag == Tag::TableHead { "th" } else { "td" };
-                element(name, attribute, nodes(events, cell, link))
+                element(name, attribute, nodes(events, cell, page))
             }
             Event::End(_) => break,
             Event::Text(text) => Node::Text(text.to_string()),
             Event::Code(code) => element("code", None, vec![Node::Text(code.to_string())]),
             Event::SoftBreak | Event::HardBreak => Node::Text(" ".to_owned()),
             // The manual uses HTML only for anchors and comments.
+            Event::Html(html) | Event::InlineHtml(html) => {
+                let mark = |id: &str| element("span", Some(("data-anchor", id.to_owned())), vec![]);
+                all.extend(html_anchors(html).map(mark));
+                continue;
+            }
             _ => continue,
         });
     }
@@ -154,30 +182,80 @@ fn nodes<'a>(
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_section_ends_at_the_next_heading_of_its_level() {
-        let markdown = "## A\n### Slow `disks`: why?\n#### C\ntext\n### D\n";
-        let page = Page::parse(("page", markdown));
-        let mut events = page.events[page.sections["slow-disks-why"].clone()].iter();
-        let found = nodes(&mut events, "td", &|url| link(&[], "page", url));
-        let json = serde_json::to_value(found).unwrap();
+    /// Returns the first text of each element of a section.
+    fn starts(page: &Page, anchor: &str) -> Vec<String> {
+        let mut events = page.events[page.sections[anchor].clone()].iter();
+        let json = serde_json::to_value(nodes(&mut events, "td", "page")).unwrap();
         let starts = json.as_array().unwrap().iter().map(|it| &it["children"][0]);
-        assert_eq!(Vec::from_iter(starts), ["Slow ", "C", "text"]);
-        assert!(section("runbooks", "no-such-heading").is_err());
+        Vec::from_iter(starts.filter_map(|it| Some(it.as_str()?.to_owned())))
     }
 
     #[test]
-    fn only_sections_in_the_binary_are_linked() {
-        let pages = [("one", "# First"), ("two", "# Second")].map(Page::parse);
-        for (url, element, target) in [
-            ("#first", "a", "#one/first"),
-            ("two.md", "a", "#two/"),
-            ("two.md#second", "a", "#two/second"),
-            ("two.md#third", "span", "guides/two"),
-            ("../healing.md#scores", "span", "healing"),
+    fn a_section_ends_at_the_next_heading_of_its_level() {
+        let page = Page::parse("## A\n### Slow `disks`: why?\n#### C\ntext\n### D\n");
+        assert_eq!(starts(&page, "slow-disks-why"), ["Slow ", "C", "text"]);
+        assert!(section("guides/runbooks", "no-such-heading").is_err());
+        assert!(section("no-such-page", "").is_err());
+    }
+
+    #[test]
+    fn an_html_anchor_leads_to_the_text_that_follows() {
+        let page = Page::parse(concat!(
+            "## A\none <a id=\"inside\"></a>more\n\n",
+            "<a id=\"old\"></a>\n<a id=\"older\"></a>\n## B\ntwo\n",
+            "## B\nthree <a id=\"last\"></a>"
+        ));
+        for (anchor, expected) in [
+            ("inside", ["A", "one "]),
+            ("old", ["B", "two"]),
+            ("older", ["B", "two"]),
+            ("b-1", ["B", "three "]),
+            ("last", ["B", "three "]),
         ] {
-            let (name, (_, value)) = link(&pages, "one", url);
+            assert_eq!(starts(&page, anchor), expected, "{anchor}");
+        }
+    }
+
+    #[test]
+    fn only_pages_in_the_binary_are_linked() {
+        for (url, element, target) in [
+            ("#first", "a", "#manual/guides/runbooks/first"),
+            ("undo.md", "a", "#manual/guides/undo/"),
+            ("../guarantees.md#a", "a", "#manual/guarantees/a"),
+            ("../adr/", "a", "#manual/adr/README/"),
+            ("https://etcd.io/#a", "a", "https://etcd.io/#a"),
+            ("../../examples/demo.yaml", "span", "examples/demo.yaml"),
+            ("../../README.md#a", "span", "README.md"),
+        ] {
+            let (name, (_, value)) = link("guides/runbooks", url);
             assert_eq!((name, &*value), (element, target));
         }
+    }
+
+    #[test]
+    fn every_link_of_every_page_leads_to_a_section() {
+        let pages = BTreeMap::from_iter(PAGES.iter().map(|it| (it.0, Page::parse(it.1))));
+        let (mut count, mut dead) = (0, Vec::new());
+        for (from, page) in &pages {
+            for event in &page.events {
+                let Event::Start(Tag::Link { dest_url, .. }) = event else {
+                    continue;
+                };
+                let (element, (_, target)) = link(from, dest_url);
+                let is_right = match target.strip_prefix("#manual/") {
+                    Some(path) => {
+                        let (name, anchor) = path.rsplit_once('/').unwrap();
+                        count += 1;
+                        pages[name].sections.contains_key(anchor)
+                    }
+                    // Only a link that leaves the manual may be external, or plain text.
+                    None if element == "a" => target.starts_with("https://"),
+                    None => !target.starts_with("docs/") || !target.ends_with(".md"),
+                };
+                dead.extend((!is_right).then(|| format!("docs/{from}.md: {dest_url}")));
+            }
+        }
+        assert!(dead.is_empty(), "{}", dead.join("\n"));
+        assert!(count > 400, "{count}");
     }
 }

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import browser as chromium
 from machine import wait_for
-from programs import MARKUP, Cluster, ask
+from programs import MARKUP, Cluster, Playground, ask
 
 
 def test_slow_requests_and_actions_of_all_members_are_traced(machine, browser):
@@ -65,14 +65,41 @@ def test_a_full_database_is_charted_and_links_to_its_runbook(machine, browser):
     browser.shows("RafteryQuotaNearlyFull", ".manual h2")
 
     links = set()
-    for name, text in [("All runbooks", "RafteryLedgerLost"), ("Troubleshooting", "Network partition")]:
+    for name, text in [("All runbooks", "RafteryLedgerLost"), ("Troubleshooting", "TLS errors")]:
         browser.click(".manual .note a", name)
         browser.shows(text, ".manual h2")
-        links.update(browser.script("return [...document.querySelectorAll('.manual a')].map(it => it.getAttribute('href'))"))
+        links.update(browser.script("return [...document.querySelectorAll('.manual a[href^=\"#manual/\"]')].map(it => it.getAttribute('href'))"))
     assert len(links) > 30
     for link in links:
-        page, _, anchor = link.removeprefix("#").partition("/")
+        page, _, anchor = link.removeprefix("#manual/").rpartition("/")
         assert isinstance(ask(console, "manual", page=page, anchor=anchor), list), link
+
+    browser.click(".manual .note a", "Contents")
+    browser.click(".manual a", "Quick start")
+    browser.shows("Run the playground", ".manual h2")
+    assert "examples/demo.yaml" in browser.script("return [...document.querySelectorAll('.manual span[title]')].map(it => it.title)")
+    # This anchor is an `<a id>` near the end of a list.
+    browser.emulate(375, height=300)
+    browser.open(f"{console}#troubleshoot/mongodb-gets-no-verdicts")
+    is_visible = "const top = document.querySelector('[data-anchor=mongodb-gets-no-verdicts]')?.getBoundingClientRect().top; return top > -1 && top < innerHeight"
+    try:
+        wait_for("the anchor", lambda: browser.script(is_visible), 60)
+        assert browser.script("return scrollY") > 0
+        browser.click("nav a", "Overview")
+        browser.shows(cluster.url.removeprefix("http://"), "[aria-label=Processes]")
+        assert browser.script("return document.querySelector('[aria-label=Processes] .client').getClientRects().length") == 1, "one line"
+    finally:
+        browser.emulate(1280)
+    assert browser.errors() == []
+
+
+def test_a_finding_links_to_a_page_instead_of_the_console_command(machine, browser):
+    playground = Playground(machine)
+    browser.open(playground.url)
+    playground.type("slow network 1\nslow network 2\nslow network 3")
+    assert "raftery console" not in browser.shows("This console shows the latency of each link", ".findings")
+    browser.click(".findings a", "This console")
+    browser.shows("Round-trip times", "main h2")
     assert browser.errors() == []
 
 
@@ -84,7 +111,7 @@ def test_the_search_of_the_manual_finds_and_opens_a_page(machine, browser):
     wait_for("the search field", lambda: browser.type("#mdbook-searchbar", "OOMKilled") or True, 30)
     browser.press(chromium.END)
     browser.click("#mdbook-searchresults a", "OOMKilled")
-    browser.shows("Troubleshooting", "main h1")
+    browser.shows("Runbooks", "main h1")
     assert "OOMKilled" in browser.text(":target")
     browser.shows("OOMKilled", "main mark")
     assert browser.errors() == []

@@ -89,6 +89,7 @@ def test_a_slow_network_shows_as_rise_verdict_and_recovery(machine, browser):
     browser.click("li:has(.badge) ~ li button.event", f"{leader} slow links")
     assert "Round-trip time to followers" in browser.shows("The leader reached", ".evidence")
     draws_as_slow([leader])
+    assert browser.text(".legend.members span").split() == everyone
     browser.click(".play button", "Heal all")
     draws_as_slow([])
     browser.click("nav a", "Changes")
