@@ -126,7 +126,9 @@ class Reader:
 
     def status(self):
         table = self.terminal.answer("status")
-        return table if re.search(rf"(?m)^{self.slow} +Follower .* -\d+ +\d+ +-\d+ slow_", table) else None
+        # For a moment after the transfer, the new leader has not heard from the slow member.
+        is_settled = "Partitioned" not in table
+        return table if is_settled and re.search(rf"(?m)^{self.slow} +Follower .* -\d+ +\d+ +-\d+ slow_", table) else None
 
     def query(self):
         answer = self.terminal.answer("query")
