@@ -18,8 +18,8 @@ affected_by() {
   local directory=$1
   case $1 in
     Cargo.toml | Cargo.lock | .cargo/* | .config/* | tests/table.toml) say 'all()' && return ;;
-    # The console's binary contains these pages.
-    docs/guides/runbooks.md | docs/guides/troubleshoot.md) say 'rdeps(raftery-console)' && return ;;
+    # The console's binary contains the manual, and a test of the export compares some pages with the code.
+    docs/*.md) say 'rdeps(raftery-console)|package(raftery-export)' && return ;;
   esac
   while [[ $directory == */* ]]; do
     directory=${directory%/*}
