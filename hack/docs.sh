@@ -15,6 +15,7 @@ trap 'rm -rf "$work"' EXIT
 cp "$ROOT/hack/docs/book.toml" "$ROOT/hack/docs/rank.js" "$work/"
 python3 "$ROOT/hack/docs/errors.py" "$ROOT" > "$work/errors.js"
 python3 "$ROOT/hack/docs/contents.py" "$ROOT" "$work/src"
+python3 "$ROOT/hack/docs/links.py" "$work/src" > "$work/links.js"
 MDBOOK_LOG=warn "$mdbook" build "$work"
 python3 "$ROOT/hack/docs/relink.py" "$ROOT" "$work/book"
 

@@ -5,8 +5,8 @@ const assert = require("node:assert");
 const fs = require("node:fs");
 const vm = require("node:vm");
 
-// Most questions are titles of public issues about etcd. Their answers are model-labelled. Only questions that the
-// search answers are listed, so they detect regressions, but do not measure how well it answers new ones.
+// Most questions are titles of public issues about etcd. Their answers are model-labelled. The ranking and the pages
+// were improved with these questions, so they detect regressions, but do not measure how well new ones are answered.
 const ANSWERS = {
   // Exact error texts
   "Failed to defragment etcd member[127.0.0.1:2379] (context deadline exceeded)":
@@ -30,6 +30,29 @@ const ANSWERS = {
   "SSL Peer Handshake fails because missing IP SANs": "troubleshoot.html#tls-errors",
   "Certificates expired, cluster down, any way to renew ?": "runbooks.html#rafterycertificateexpiring",
   "etcd Pending status (volume mount timed out)": "runbooks.html#a-pod-stays-pending-or-its-node-is-lost",
+  "Is this project suitable for managing multiple \"app\" etcds? ": "many-clusters.html#run-many-clusters",
+  "How to take backup/restore etcd cluster ": "guides/backup.html#continuous-backup",
+  "Where to change the Default Client-Request, Heartbeat, Election timeouts? ": "healing.html#adaptive-timers",
+  "How could I add some startup parameters in etcd cluster,like heartbeat ？ ": "raftcluster.html#options",
+  "Pods and service not created ": "runbooks.html#the-operator-does-not",
+  "Watchers limit ": "limits.html#number-of-keys-and-watchers",
+  "How many keys can ETCD store at most ": "limits.html#number-of-keys-and-watchers",
+  "Failed to bring up Etcd Plane: [etcd] Etcd Cluster is not healthy ": "runbooks.html#the-cluster-is-down",
+  "etcd server DB out of sync undetected ": "runbooks.html#rafterydatacorrupt",
+  "all keys disappear when a new host is added ": "runbooks.html#all-keys-or-recent-writes",
+  "Why is etcd db continuous growing? ": "runbooks.html#the-database-keeps-growing",
+  "not able to clear alarm in etcd 3.5.3 version by using etcdctl alarm disarm command ":
+    "runbooks.html#rafterynospace",
+  "Etcd don't start on node after upgrade ": "runbooks.html#a-member-crashes",
+  "[bitnami/etcd] Chart 6.2.2 restore not able to find cluster members ": "snapshots.html#restore-a-snapshot",
+  "getting connection refused error with etcd member add command ": "runbooks.html#clients-cannot-connect",
+  "bug: no healthy etcd endpoint available ": "runbooks.html#the-cluster-is-down",
+  "hitting etcd request size limit ": "limits.html#requests-and-data",
+  "client watch doesn't work after restarting etcd server ": "runbooks.html#a-watch-is-cancelled",
+  "Lease channel closed in Go client ": "runbooks.html#leases-expire",
+  "etcd crashes at startup ": "runbooks.html#a-member-crashes",
+  "etcd service start timeout ": "runbooks.html#a-new-cluster-does-not",
+  "node won't come up after shutdown ": "runbooks.html#rafterymemberdown",
   "point-in-time recovery": "backup.html#point-in-time-recovery",
   "migrate from etcd": "move-from-etcd.html#migrate-from-etcd",
   "accidentally deleted keys": "undo.html",
@@ -43,6 +66,7 @@ const FIRST = {
   tls: /guides\/certificates|reference\/.*#tls/,
   scale: /guides\/change/,
   helm: /charts\/raftery/,
+  "how to upgrade a cluster": /guides\/upgrade/,
   "--max-txn-ops": /reference\/limits.html#transactions/,
   RafteryNoLeader: /#rafterynoleader/,
   upg: /guides\/upgrade/,
@@ -51,7 +75,7 @@ const FIRST = {
 
 const site = process.argv[2];
 const html = fs.readFileSync(`${site}/index.html`, "utf8");
-const scripts = html.match(/(?<=<script src=")(elasticlunr|errors|rank)[^"]*/g) ?? [];
+const scripts = html.match(/(?<=<script src=")(elasticlunr|errors|links|rank)[^"]*/g) ?? [];
 const page = vm.createContext({ search: {} });
 page.window = page;
 for (const name of [...scripts, ...fs.readdirSync(site).filter((file) => file.startsWith("searchindex"))]) {
