@@ -5,6 +5,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 export RAFTERY_CACHE=${RAFTERY_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/raftery}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$RAFTERY_CACHE/target}
 
+# Go would otherwise keep its usage counters among the user's settings.
+export TEST_TELEMETRY_DIR=$RAFTERY_CACHE/go-telemetry
 # Go programs are stripped, so the compiler need not write debug information.
 if [[ ${GOFLAGS:-} != *-dwarf=false* ]]; then
   GOFLAGS="$(go env GOFLAGS 2> /dev/null || echo "${GOFLAGS:-}") -gcflags=all=-dwarf=false"

@@ -71,6 +71,12 @@ suite() {
   await_suite "$1"
 }
 
+# start_suite NAME COMMAND...: returns when nextest has started the tests, and no longer needs Cargo's lock.
+start_suite() {
+  start_step "$@"
+  while step_runs "$1" && ! grep -q 'Starting.* test' "$STEP_LOG"; do sleep 0.2; done
+}
+
 await_suite() {
   local status=0 run p f
   await_step "$1" || status=$?
@@ -225,7 +231,7 @@ case ${1:-} in
     await_step "installing MongoDB"
     select_tests unit
     suite "unit tests and simulations" "${units[@]}" "${allowed[unit]}"
-    leave_out unit "long simulations and searches"
+    leave_out unit "long unit tests, simulations and searches"
     count_missing_tests
     done=1
     exit
@@ -237,16 +243,19 @@ if [ "$DEPTH" = normal ]; then
   start_step "building etcd" hack/tools/build.sh etcd
   start_step "installing MongoDB" hack/tools/mongodb.sh
   step "building the node, the command line and the operator" hack/build.sh raftery-node raftery-playground raftery raftery-operator
-  # The tests with processes have `test = false`, so they are only built and run when they are named.
-  step "building the tests" hack/nextest.sh --no-run --tests --test processes
-  await_step "building etcd"
+  step "building the unit tests" hack/nextest.sh --no-run
   await_step "installing MongoDB"
   select_tests unit
+  start_suite "unit tests and simulations" "${units[@]}" "${allowed[unit]}"
+  # These have `test = false`, so they are only built and run when they are named.
+  start_step "building the tests with processes" hack/nextest.sh --no-run --test processes
+  await_suite "unit tests and simulations"
+  await_step "building the tests with processes"
+  await_step "building etcd"
   select_tests processes
-  suite "unit tests and simulations" "${units[@]}" "${allowed[unit]}"
   suite "tests with processes" "${processes[@]}" "${allowed[processes]}"
   run_scripts scripts light
-  leave_out unit "long simulations and searches"
+  leave_out unit "long unit tests, simulations and searches"
   leave_out processes "tests with processes that take long, or need root or more programs"
   left_out+=("the tests on Kubernetes")
   mapfile -t -O ${#left_out[@]} left_out < <(table scripts scripts rest | cut -d '|' -f 3)
@@ -294,9 +303,7 @@ select_tests processes
 if [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ]; then select_tests kubernetes; else select_tests kubernetes devcluster; fi
 
 heavy=$(table heavy processes)
-start_step "light tests with processes" "${processes[@]}" "${allowed[processes]} and not ($heavy)"
-# nextest needs Cargo's lock until it starts the tests.
-while step_runs "light tests with processes" && ! grep -q 'Starting.* test' "$STEP_LOG"; do sleep 0.2; done
+start_suite "light tests with processes" "${processes[@]}" "${allowed[processes]} and not ($heavy)"
 start_step "building the unit tests" hack/idle.sh hack/nextest.sh --no-run
 await_suite "light tests with processes"
 before=$failed

@@ -38,7 +38,7 @@ home=${home:-$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)}
 is_installed() { [ "$(cat "$home/.prefix" 2> /dev/null)" -ef "$home" ]; }
 
 if ! is_installed; then
-  mkdir -p "$RAFTERY_CACHE"
+  mkdir -p "$RAFTERY_CACHE/conda"
   # One lock for all names, because they share their downloads.
   exec 9> "$RAFTERY_CACHE/conda.lock"
   flock 9
@@ -47,7 +47,9 @@ if ! is_installed; then
   micromamba=$("$ROOT/hack/tools/micromamba.sh")
   say "installing ${packages[*]}" >&2
   rm -rf "$home"
-  MAMBA_REGISTER_ENVS=false "$micromamba" create --yes --quiet --no-pyc --override-channels --channel conda-forge \
+  # micromamba writes to its home directory in spite of --root-prefix. It still reads the user's mirrors and proxies.
+  CONDARC=${CONDARC:-$HOME/.condarc} MAMBARC=${MAMBARC:-$HOME/.mambarc} HOME=$RAFTERY_CACHE/conda \
+    "$micromamba" create --yes --quiet --no-pyc --override-channels --channel conda-forge \
     --root-prefix "$RAFTERY_CACHE/conda" --prefix "$home" "${packages[@]}" >&2 ||
     die "$micromamba cannot install ${packages[*]} from conda-forge into $home. Check the network and the free space, and try again"
   say "$home" > "$home/.prefix"
