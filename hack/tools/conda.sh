@@ -48,8 +48,8 @@ if ! is_installed; then
   say "installing ${packages[*]}" >&2
   rm -rf "$home"
   # micromamba writes to its home directory in spite of --root-prefix. It still reads the user's mirrors and proxies.
-  CONDARC=${CONDARC:-$HOME/.condarc} MAMBARC=${MAMBARC:-$HOME/.mambarc} HOME=$RAFTERY_CACHE/conda \
-    "$micromamba" create --yes --quiet --no-pyc --override-channels --channel conda-forge \
+  for file in .condarc .mambarc .netrc; do ln -sfn "$HOME/$file" "$RAFTERY_CACHE/conda/$file"; done
+  HOME=$RAFTERY_CACHE/conda "$micromamba" create --yes --quiet --no-pyc --override-channels --channel conda-forge \
     --root-prefix "$RAFTERY_CACHE/conda" --prefix "$home" "${packages[@]}" >&2 ||
     die "$micromamba cannot install ${packages[*]} from conda-forge into $home. Check the network and the free space, and try again"
   say "$home" > "$home/.prefix"
