@@ -17,6 +17,8 @@
   const PAIR_WEIGHT = 0.3;
   // The weight of the logarithm of the number of links to a section.
   const LINK_WEIGHT = 0.15;
+  // Readers call the product by either name, which says nothing about the topic of their question.
+  const PRODUCT_NAMES = ["etcd", "raftery"].map(stemmer);
 
   /**
    * Returns the words of a text. The name of a flag or a metric is one word. "Can't" and "'s" are left out.
@@ -91,7 +93,8 @@
    * @param {string} query
    */
   function queryTerms(query) {
-    const terms = withPairs(stems(query));
+    const all = withPairs(stems(query));
+    const terms = all.length > 1 ? all.filter((term) => !PRODUCT_NAMES.includes(term)) : all;
     const last = words(query).at(-1)?.toLowerCase();
     if (!last || !stopWordFilter(last) || entries.some(({ counts }) => counts.has(stemmer(last)))) return terms;
     const completions = entries.flatMap(({ text }) => text.split(" ").filter((word) => word.startsWith(last)));
