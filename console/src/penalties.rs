@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use mongodb::Client;
 use mongodb::bson::{Bson, Document, doc};
+use mongodb::error::ErrorKind;
 use raftery_export::{MEMBERS_COLLECTION, REWARDS_COLLECTION};
 
 use crate::archive::Mongodb;
@@ -51,7 +52,14 @@ async fn aggregate(mongodb: &Mongodb, pipelines: [&Vec<Document>; 2]) -> Result<
     for (result, pipeline) in results.iter_mut().zip(pipelines) {
         let command = doc! { "aggregate": REWARDS_COLLECTION, "pipeline": pipeline, "cursor": {} };
         let response = database.run_command(command).await;
-        let response = response.context("cannot query MongoDB")?;
+        let response = response.map_err(|error| match *error.kind {
+            ErrorKind::Command(refusal) => anyhow!(
+                "MongoDB has refused the query ({}). Its user must be allowed to read the collections \
+                 {REWARDS_COLLECTION} and {MEMBERS_COLLECTION}.",
+                refusal.code_name
+            ),
+            other => anyhow!("cannot query MongoDB: {other}"),
+        })?;
         result.clone_from(response.get_document("cursor")?.get_array("firstBatch")?);
     }
     Ok(results)

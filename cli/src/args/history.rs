@@ -101,9 +101,8 @@ impl SelectionArgs {
 pub(super) fn since(text: &str) -> Result<Timestamp, String> {
     let time = past_time(&format!("{text} ago")).or_else(|_| past_time(text));
     time.map_err(|error| {
-        error.replace(
-            "leave --time out to restore the newest state",
-            "use a duration such as 2h",
-        )
+        let advice = "leave --time out to restore the newest state";
+        let error = error.replace(advice, "use a duration such as 2h");
+        error.replace("  --time ", "  ")
     })
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use raftery_behaviour::MemberId;
-use raftery_export::{Archive, ExportError, MongodbTls};
+use raftery_export::{Archive, ExportError, MongodbTls, REWARDS_COLLECTION};
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson};
 
 use super::display_name;
@@ -54,6 +54,8 @@ impl<'a> History<'a> {
             cert_key_file: args.mongodb_cert_key_file,
         };
         let archive = Archive::connect_from_file(&uri_file, &tls, &history.page.lineage).await?;
+        // This reports a wrong password, which the next query could not tell from a missing permission.
+        archive.documents(REWARDS_COLLECTION, 0, 0).await?;
         // A user who may read only verdicts can still ask for an ID.
         let stored = archive.members().await.or_else(|error| match error {
             ExportError::Auth { .. } => {

@@ -62,6 +62,13 @@ async fn past_rows(
         return Ok((page.rows, page.last_index + 1));
     }
     let (rows, next_index) = history.read(selection, args.batches).await?;
+    if let (Some(member), false, true) = (&args.member, has_times, rows.is_empty()) {
+        let mut members = selection.members.iter();
+        ensure!(
+            members.any(|id| history.member(*id).is_some()),
+            history.no_such_member(member)
+        );
+    }
     if args.since.is_some() && rows.len() == args.batches {
         eprintln!(
             "raftery: showing only the last {} windows; raise -n to see earlier ones",

@@ -69,13 +69,19 @@ pub(super) async fn run(
     until: Option<Timestamp>,
     limit: usize,
 ) -> Result<()> {
-    let mut selection = Selection {
-        members: history.find_members(name_or_id)?,
-        unix_ms: time_range(None, until),
+    let mut earlier = history.find_members(name_or_id)?;
+    // At an earlier time, a predecessor may have had the name.
+    let (id, mut rows) = loop {
+        let id = earlier.remove(0);
+        let selection = Selection {
+            members: vec![id],
+            unix_ms: time_range(None, until),
+        };
+        let (rows, _) = history.read(&selection, RETAINED_BATCHES_MAX).await?;
+        if until.is_none() || !rows.is_empty() || earlier.is_empty() {
+            break (id, rows);
+        }
     };
-    let earlier = selection.members.split_off(1);
-    let id = selection.members[0];
-    let (mut rows, _) = history.read(&selection, RETAINED_BATCHES_MAX).await?;
     // This page is older than the rows, so they contain every verdict that its scores count.
     let page = &history.page;
     let current = page.members.iter().find(|member| member.id == id);

@@ -6,7 +6,7 @@
 )]
 
 use std::collections::HashMap;
-use std::process::Stdio;
+use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::{Query, State};
@@ -180,16 +180,21 @@ impl Setup {
         client.database("raftery").collection(name)
     }
 
-    /// Runs `raftery ledger ARGS`. Returns exit code and standard output.
-    async fn raftery(&self, args: &[&str]) -> (i32, String) {
-        let ran = tokio::process::Command::new(env!("CARGO_BIN_EXE_raftery"))
+    /// Runs `raftery ledger ARGS`.
+    async fn output(&self, args: &[&str]) -> Output {
+        tokio::process::Command::new(env!("CARGO_BIN_EXE_raftery"))
             .arg("ledger")
             .args(args)
             .args(["--endpoint", &self.endpoint])
-            .stderr(Stdio::inherit())
             .output()
             .await
-            .unwrap();
+            .unwrap()
+    }
+
+    /// Returns the exit code and the standard output.
+    async fn raftery(&self, args: &[&str]) -> (i32, String) {
+        let ran = self.output(args).await;
+        eprint!("{}", String::from_utf8_lossy(&ran.stderr));
         (
             ran.status.code().unwrap(),
             String::from_utf8(ran.stdout).unwrap(),
@@ -410,4 +415,57 @@ async fn tail_filters_by_member_and_time_across_both_sources() {
     let flags = format!("--member node-1 {range} --mongodb-uri-file URI");
     assert_eq!(verdicts(&flags).await, of_node);
     assert_eq!(setup.raftery(&["tail", "--member", "c"]).await.0, 1);
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn why_explains_the_member_that_had_the_name_then() {
+    let setup = Setup::new().await;
+    setup.remove_member().await;
+    setup.node.change(|state| {
+        state.names = vec!["node-1"];
+        for row in &mut state.rows[..60] {
+            let verdicts = &mut Arc::make_mut(&mut row.batch).verdicts;
+            verdicts.retain(|verdict| verdict.member != MEMBERS[0]);
+        }
+    });
+    for (until, id) in [("22:14:10", MEMBERS[1]), ("22:15:00", MEMBERS[0])] {
+        let line = format!("why node-1 --mongodb-uri-file URI --until 2023-11-14T{until}Z");
+        assert_eq!(setup.json(&line).await[0]["member"]["id"], id.to_string());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn mistakes_in_why_and_tail_name_their_cause() {
+    let setup = Setup::new().await;
+    let uri = std::fs::read_to_string(setup.uri_file.path()).unwrap();
+    let uri = uri.trim().replace("://", "://reader:s3cret@");
+    std::fs::write(setup.uri_file.path(), &uri).unwrap();
+    let file = setup.uri_file.path().to_str().unwrap();
+    for (arguments, cause) in [
+        (
+            ["why", "node-1", "--mongodb-uri-file", file],
+            "denied access",
+        ),
+        (
+            ["why", "node-1", "--mongodb-uri-file", &uri],
+            "save it in a file",
+        ),
+        (
+            ["why", "node-1", "--until", "2023-11-14 22:14"],
+            "22:14:00Z",
+        ),
+        (
+            ["tail", "--member", "00000000000000b3", "-n1"],
+            "no member has",
+        ),
+    ] {
+        let output = setup.output(&arguments).await;
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && error.contains(cause), "{error}");
+        for wrong in ["s3cret", "cannot reach", "--time"] {
+            assert!(!error.contains(wrong), "{error}");
+        }
+    }
 }

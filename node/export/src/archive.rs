@@ -88,6 +88,13 @@ impl Archive {
         lineage: &str,
     ) -> Result<Self, ExportError> {
         let read = tokio::fs::read_to_string(path).await;
+        // The error for a missing file would quote the password.
+        if read.is_err() && path.to_string_lossy().contains("://") {
+            let why = "expected the path of a file, but got a connection string; save it in a file";
+            return Err(ExportError::Uri {
+                why: why.to_owned(),
+            });
+        }
         let uri = read.map_err(|source| ExportError::UriFile {
             path: path.to_owned(),
             source,
