@@ -138,7 +138,8 @@ async fn an_import_through_the_log_continues_after_an_upgrade() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disks_stop_an_import_until_a_quorum_has_room() -> Outcome {
     const VOLUME_BYTES: u64 = 256 << 20;
-    let (saved, mut cluster) = (Saved::new(6).await?, Cluster::new(3)?);
+    // A full member releases its reserve of 12 MiB. The data must not fit into that space either.
+    let (saved, mut cluster) = (Saved::new(32).await?, Cluster::new(3)?);
     let (directory, mut volumes) = (cluster.directory().to_owned(), Vec::new());
     for node in &mut cluster.nodes {
         let volume = Volume::mount(&directory, &format!("{}-volume", node.name), VOLUME_BYTES)?;
