@@ -126,8 +126,8 @@ class Reader:
 
     def status(self):
         table = self.terminal.answer("status")
-        # For a moment after the transfer, the new leader has not heard from the slow member.
-        is_settled = "Partitioned" not in table
+        # For a moment after the transfer, the new leader has neither heard from the slow member nor judged itself.
+        is_settled = "Partitioned" not in table and re.search(r"(?m) Leader .* led *$", table)
         return table if is_settled and re.search(rf"(?m)^{self.slow} +Follower .* -\d+ +\d+ +-\d+ slow_", table) else None
 
     def query(self):
