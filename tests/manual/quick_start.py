@@ -4,6 +4,8 @@ In the page, `<!-- test: output -->` marks a block with the output of the last c
 of `sh`, or the words "type `COMMAND`".
 """
 
+import atexit
+import contextlib
 import os
 import re
 import shutil
@@ -32,6 +34,12 @@ class Terminal:
         with self.log.open("w") as log:
             self.process = subprocess.Popen(command, cwd=machine.work, env=variables, stdin=subprocess.PIPE, stdout=log, stderr=log)
         machine.processes[name] = self.process
+        atexit.register(self.quit)
+
+    def quit(self):
+        """After a failure, only make is killed. The playground that it has started still reads its input."""
+        with contextlib.suppress(OSError, ValueError):
+            os.write(self.process.stdin.fileno(), b"quit\n")
 
     def type(self, line):
         self.seen = len(self.log.read_text())
