@@ -338,6 +338,7 @@ def test_the_operator_lists_limit_ranges_and_people_get_one_lease():
     for role in DEFAULT[f"ClusterRole/ops-{LEASE}"], limited[f"Role/{LEASE}"]:
         assert {"apiGroups": [""], "resources": ["limitranges"], "verbs": ["list"]} in role["rules"]
         assert {"apiGroups": [""], "resources": ["resourcequotas"], "verbs": ["list"]} in role["rules"]
+        assert any(rule["resources"] == ["pods"] and "create" in rule["verbs"] for rule in role["rules"])
     rule = {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "resourceNames": [LEASE], "verbs": ["get"]}
     assert DEFAULT[f"Role/{LEASE}-lease-reader"]["rules"] == [rule]
     assert [each["name"] for each in DEFAULT[f"RoleBinding/{LEASE}-lease-reader"]["subjects"]] == ["system:authenticated"]

@@ -25,9 +25,7 @@ mod fold_test;
 mod healing;
 mod invalid;
 pub(crate) mod ledger;
-mod lenient;
 mod levers;
-mod member;
 mod metadata;
 mod monitoring;
 mod network;
@@ -36,23 +34,18 @@ mod options;
 mod patterns;
 mod pod_template;
 mod quotas;
-mod recovery;
-mod restore;
-mod rollout;
 mod scoring;
 mod shed_clients;
 mod size;
-pub(crate) mod status;
+mod status;
 mod storage;
 mod tls;
 mod upgrade;
 mod version;
 
-pub(crate) use auth::{AuthStatus, PasswordSecretRef, UserSpec};
-pub(crate) use backup::{BackupFork, BackupStatus};
+pub(crate) use auth::{PasswordSecretRef, UserSpec};
 pub(crate) use backup_job::{BACKUP_ROOT, BackupJob, BackupTask};
-pub(crate) use bootstrap::{ImportPhase, ImportStatus};
-pub(crate) use clients::{AdvertisedUrl, ClientAccess};
+pub(crate) use clients::AdvertisedUrl;
 pub(crate) use cluster::RaftCluster;
 pub(crate) use compaction::AutoCompaction;
 #[cfg(test)]
@@ -66,24 +59,23 @@ pub(crate) use duration::DurationText;
 pub(crate) use invalid::InvalidSpec;
 pub(crate) use ledger::{CaSecretRef, ManagedMongodb, SecretKeyRef};
 pub(crate) use levers::TAKE_OVER_ANNOTATION;
-pub(crate) use member::{
-    MemberPhase, MemberRole, MemberStatus, SheddingReason, SheddingStatus, SlowStatus, SwapStatus,
-};
 pub(crate) use metadata::{Annotations, Labels, Metadata};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
 pub(crate) use options::OptionsSpec;
 pub(crate) use pod_template::{PodSettings, PodTemplate};
 pub(crate) use quotas::QuotasStatus;
-pub(crate) use recovery::{RecoveryStatus, SurvivorStatus};
-pub(crate) use restore::{
-    RestorePhase, RestoreProgress, RestoreStatus, RestoreTarget, RestoreUndo,
+pub(crate) use raftery_status::{
+    AlarmStatus, AlarmType, AuthStatus, BackupFork, BackupStatus, ClientAccess,
+    ClusterVersionStatus, Handled, ImportPhase, ImportStatus, MemberPhase, MemberRole,
+    MemberStatus, RecoveryStatus, RestorePhase, RestoreProgress, RestoreStatus, RestoreTarget,
+    RestoreUndo, RolloutPhase, RolloutStatus, SheddingReason, SheddingStatus, SlowStatus,
+    StorageStatus, SurvivorStatus, SwapStatus, TrialStatus,
 };
-pub(crate) use rollout::{RolloutPhase, RolloutStatus};
 pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
-pub(crate) use status::{Handled, RaftClusterStatus};
+pub(crate) use status::RaftClusterStatus;
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota, largest_quota};
-pub(crate) use upgrade::{ClusterVersionStatus, TrialStatus, UpgradeDelayText};
+pub(crate) use upgrade::UpgradeDelayText;
 pub(crate) use version::{
     OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_10, V0_12, is_at_least, minor,
 };

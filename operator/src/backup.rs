@@ -20,11 +20,11 @@ use raftery_plan::restore::Phase;
 
 use crate::api::{
     BackupJob, ClientAccess, DesiredCluster, ImportPhase, RaftClusterStatus, Release, V0_6, V0_7,
-    is_at_least,
+    V0_12, is_at_least,
 };
 use crate::observe::{ObservedBackup, Snapshot};
 use crate::resources::{
-    BackupSecret, BackupWorkload, CA_KEY, OwnBackup, backup_secrets, endpoint_for,
+    BackupSecret, BackupWorkload, CA_KEY, OwnBackup, backup_secrets, endpoint_for, watches_orders,
 };
 
 /// The variables that the program takes from the credentials begin with one of these.
@@ -85,8 +85,8 @@ impl Stage {
                 _ => Self::Serving,
             };
         }
-        let phase = status.import.as_ref().map(|import| import.phase);
-        if nodes().any(|own| own.open) || phase == Some(ImportPhase::Finished) {
+        let phase = status.import.as_ref().map(|import| &import.phase);
+        if nodes().any(|own| own.open) || phase.is_some_and(|it| *it == ImportPhase::Finished) {
             Self::Serving
         } else if nodes().any(|own| own.is_importing()) || phase.is_some() {
             Self::Importing
@@ -127,8 +127,7 @@ pub(crate) fn plan(
             return BackupPlan::Wait("waiting until the members have joined".to_owned());
         }
     };
-    let (name, namespace) = (desired.name(), desired.namespace());
-    let edit = format!("`kubectl edit raftcluster {name} -n {namespace}`");
+    let edit = desired.goal.edit_command();
     let hold = |reason, message| BackupPlan::Hold { reason, message };
     let own = BackupJob::own_backup(&desired.spec)
         .filter(|_| members.stage == Stage::Importing && in_place.is_none());
@@ -158,8 +157,11 @@ pub(crate) fn plan(
         .iter()
         .find_map(|it| find_missing(it, &seen.secrets))
     {
-        let advice = format!("Create or complete it; see `kubectl get secrets -n {namespace}`.");
-        return hold("SecretMissing", format!("{what}. {advice}"));
+        let get = desired.goal.kubectl("get secrets");
+        return hold(
+            "SecretMissing",
+            format!("{what}. Create or complete it; see {get}."),
+        );
     }
     match members.certificate {
         _ if job.settings.client_secret_ref.is_some() => {}
@@ -167,7 +169,7 @@ pub(crate) fn plan(
         Some(ClientSecret::NameTaken(why)) => return hold("NameTaken", why.clone()),
         Some(ClientSecret::Unavailable(why)) => return BackupPlan::Wait(why.clone()),
         Some(ClientSecret::Managed(_) | ClientSecret::Unwanted) | None => {
-            let secret = Holder::Backup.secret_name(name);
+            let secret = Holder::Backup.secret_name(desired.name());
             return BackupPlan::Wait(format!(
                 "waiting for Secret {secret}, which is first written when the cluster has a leader"
             ));
@@ -180,13 +182,20 @@ pub(crate) fn plan(
             .collect()
     };
     let server = (desired.tls.server_secret.as_ref()).and_then(|name| seen.secrets.get(name));
+    let has_order_file = is_at_least(version, V0_12) && !job.is_restore();
+    let is_watched = has_order_file && seen.deployment.as_ref().is_some_and(watches_orders);
+    let mut order = desired.restore.as_ref().and_then(|it| it.order.clone());
+    // The last write needs a process that began after clients were locked out.
+    let live_order = order.take_if(|it| is_watched && !it.stores_last_write);
     BackupPlan::Run(Box::new(BackupWorkload {
         secret_versions: secret_versions(&job),
         own: own.map(|job| OwnBackup {
             secret_versions: secret_versions(&job),
             job,
         }),
-        order: desired.restore.as_ref().and_then(|it| it.order.clone()),
+        order,
+        live_order,
+        has_order_file,
         receipt: (desired.restore.as_ref()).and_then(|it| it.receipt_for_pod().map(str::to_owned)),
         is_stopped: members.is_stopped,
         endpoint: endpoint_for(desired, members.access),

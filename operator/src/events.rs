@@ -6,6 +6,12 @@ use kube::{Client, Resource, ResourceExt};
 use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::quotas::Level;
 use raftery_plan::{ClusterView, Step, format_bytes};
+use raftery_status::names::conditions::{
+    BACKUP_CURRENT, CERTIFICATES_READY, CLIENTS_AUTHENTICATED, DISASTER_RECOVERY_READY,
+    LEDGER_EXPORTED, NODE_LOST, PEERS_IDENTIFIED, QUORUM_HEALTHY, QUOTAS_APPLIED, READY, STALLED,
+    STORAGE_FITS, WRITABLE,
+};
+use raftery_status::names::reasons::{ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE};
 use serde_json::json;
 use tracing::warn;
 
@@ -65,16 +71,16 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
     };
     let mut events = Vec::new();
     for (type_, status) in [
-        ("Stalled", "True"),
-        ("QuorumHealthy", "False"),
-        ("LedgerExported", "False"),
-        ("BackupCurrent", "False"),
-        ("DisasterRecoveryReady", "False"),
-        ("CertificatesReady", "False"),
-        ("PeersIdentified", "False"),
-        ("ClientsAuthenticated", "False"),
-        ("StorageFits", "False"),
-        ("NodeLost", "True"),
+        (STALLED, "True"),
+        (QUORUM_HEALTHY, "False"),
+        (LEDGER_EXPORTED, "False"),
+        (BACKUP_CURRENT, "False"),
+        (DISASTER_RECOVERY_READY, "False"),
+        (CERTIFICATES_READY, "False"),
+        (PEERS_IDENTIFIED, "False"),
+        (CLIENTS_AUTHENTICATED, "False"),
+        (STORAGE_FITS, "False"),
+        (NODE_LOST, "True"),
     ] {
         // Every new member waits for its certificates, and every start for a leader.
         let was_stopped = |known: &Condition| known.reason == "Stopped";
@@ -87,16 +93,16 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
             events.push(warning(&condition.reason, &note));
         }
     }
-    events.extend(newly("Ready", "True").map(|ready| normal("Ready", &ready.message)));
-    events.extend(newly("BackupCurrent", "True").map(|it| normal("BackupCurrent", &it.message)));
-    let writable = previous.condition("Writable");
+    events.extend(newly(READY, "True").map(|ready| normal("Ready", &ready.message)));
+    events.extend(newly(BACKUP_CURRENT, "True").map(|it| normal("BackupCurrent", &it.message)));
+    let writable = previous.condition(WRITABLE);
     let was_refused = |known: &Condition| {
         matches!(
             &*known.reason,
             "QuotaExceeded" | "DiskFull" | "MemoryFull" | "Corrupt"
         )
     };
-    if writable.is_some_and(was_refused) && newly("Writable", "True").is_some() {
+    if writable.is_some_and(was_refused) && newly(WRITABLE, "True").is_some() {
         events.push(normal("Writable", "the cluster accepts writes again"));
     }
     let compacted = |status: &RaftClusterStatus| status.storage.as_ref()?.compacted_for_quota;
@@ -125,7 +131,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         );
         events.push(normal("DefaultsTaken", &note));
     }
-    let queued = newly("Ready", "False").filter(|it| it.reason == "RolloutQueued");
+    let queued = newly(READY, "False").filter(|it| it.reason == ROLLOUT_QUEUED);
     events.extend(queued.map(|it| normal(&it.reason, &it.message)));
     if let Some(audition) = next.notes().audition
         && previous.notes().audition.as_ref() != Some(&audition)
@@ -140,14 +146,14 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         && previous
             .restore
             .as_ref()
-            .is_none_or(|old| (&old.request, old.phase) != (&it.request, it.phase))
+            .is_none_or(|old| (&old.request, &old.phase) != (&it.request, &it.phase))
     {
-        let event = if matches!(it.phase, RestorePhase::Refused | RestorePhase::Held) {
+        let event = if it.phase == RestorePhase::Refused || it.phase == RestorePhase::Held {
             warning
         } else {
             normal
         };
-        events.push(event(&format!("Restore{:?}", it.phase), &it.describe()));
+        events.push(event(&format!("Restore{}", it.phase), &it.describe()));
     }
     let known = previous.notes().quarantined;
     for new in next.notes().quarantined {
@@ -159,11 +165,13 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
             events.push(warning("MemberQuarantined", &note));
         }
     }
-    let unapplied = newly("QuotasApplied", "False").filter(|it| it.reason != "Pending");
+    let unapplied = newly(QUOTAS_APPLIED, "False").filter(|it| it.reason != "Pending");
     events.extend(unapplied.map(|it| warning(&it.reason, &it.message)));
     events.extend(of_quota_levels(previous, next));
     events.extend(of_growth(previous, next));
     events.extend(of_shedding(previous, next));
+    let [known, moving] = [previous, next].map(|it| it.operator.planner().spread.moving.as_ref());
+    events.extend((moving.filter(|_| moving != known)).map(|it| normal("MoveMember", &it.summary)));
     events.extend(of_spread(previous, next));
     events
 }
@@ -235,8 +243,8 @@ fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Even
 /// An additional voter often shares a node for a moment, so only a ready cluster gets a warning.
 fn of_spread(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Option<Event> {
     fn shared(status: &RaftClusterStatus) -> Option<&Condition> {
-        status.condition("Ready").filter(|it| it.status == "True")?;
-        (status.conditions.iter()).find(|it| matches!(&*it.reason, "SharedNode" | "SharedZone"))
+        status.condition(READY).filter(|it| it.status == "True")?;
+        (status.conditions.iter()).find(|it| matches!(&*it.reason, SHARED_NODE | SHARED_ZONE))
     }
     let now = shared(next)?;
     let is_new = shared(previous).is_none_or(|known| known.reason != now.reason);
@@ -406,9 +414,11 @@ pub(crate) fn of_adoption(
     let secret = snapshot.credentials.ca.as_ref()?;
     let note = format!(
         "Secret {} belongs to no RaftCluster, and the operator adopts it. Whoever knows its keys has \
-         access to all data. Unless it comes from your own backup or an earlier RaftCluster, run \
-         `kubectl raftery rotate-ca`",
-        secret.name_any()
+         access to all data. Unless it comes from your own backup or an earlier RaftCluster, run {}",
+        secret.name_any(),
+        desired
+            .goal
+            .kubectl(&format!("raftery rotate-ca {}", desired.name()))
     );
     let is_adopted = !secret
         .owner_references()
@@ -487,6 +497,25 @@ mod tests {
             }
             assert_eq!(reasons, [reason]);
         }
+    }
+
+    #[test]
+    fn a_move_is_announced_once() {
+        let mut model = Model::new(3);
+        model.machines.truncate(3);
+        model.topology.get_or_insert_default().has_zonal_volumes = true;
+        model.run(200);
+        model.drain(1);
+        model.run(100);
+        model.machines[1].cordoned = false;
+        let (mut status, mut events) = (RaftClusterStatus::default(), Vec::new());
+        for _ in 0..120 {
+            let previous = status.clone();
+            status.set_notes(model.turn().notes);
+            events.extend(of_status(&previous, &status));
+        }
+        assert_eq!((events.len(), &*events[0].reason), (1, "MoveMember"));
+        assert!(events[0].note.as_ref().unwrap().contains("restart demo-1"));
     }
 
     #[test]

@@ -27,6 +27,8 @@ struct State {
     requests: Vec<String>,
     /// Method, part of the path, and the HTTP status with which such requests fail.
     faults: Vec<(Method, &'static str, u16)>,
+    /// The message with which the creation of a pod fails.
+    pod_refusal: Option<String>,
     events: Vec<Value>,
 }
 
@@ -65,6 +67,12 @@ impl FakeApi {
     /// Lets requests fail if their path contains `part`.
     pub(crate) fn fail(&self, method: Method, part: &'static str, code: u16) {
         self.lock().faults.push((method, part, code));
+    }
+
+    /// Lets the creation of pods fail, also in a dry run.
+    pub(crate) fn refuse_pods(&self, code: u16, message: &str) {
+        self.fail(Method::POST, "/pods", code);
+        self.lock().pod_refusal = Some(message.to_owned());
     }
 
     pub(crate) fn recover(&self) {
@@ -134,9 +142,11 @@ impl FakeApi {
             Ok(body) => (200, body),
             Err(code) => {
                 let reason = if code == 404 { "NotFound" } else { "Conflict" };
+                let (path, refusal) = (parts.uri.path(), self.lock().pod_refusal.clone());
+                let message = refusal.filter(|_| path.ends_with("/pods"));
+                let message = message.unwrap_or_else(|| format!("{} {path}", parts.method));
                 let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "reason": reason, "message": format!("{} {}", parts.method, parts.uri.path()),
-                    "code": code});
+                    "reason": reason, "message": message, "code": code});
                 (code, status)
             }
         };

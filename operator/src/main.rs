@@ -36,6 +36,8 @@ fn run_until_signal(args: Args) -> anyhow::Result<()> {
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        // Each thread has its own stack and heap, so a large Kubernetes node would multiply them.
+        .worker_threads(2)
         // Without optimisation, the watch of RaftClusters alone takes much of the default 2 MiB.
         .thread_stack_size(8 << 20)
         .build()

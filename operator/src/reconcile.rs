@@ -1,5 +1,6 @@
 //! One reconciliation: observe the cluster, plan the next step, write the status, and act.
 
+mod admission;
 mod backup;
 mod certificates;
 mod execute;
@@ -20,6 +21,8 @@ mod users;
 
 #[cfg(test)]
 mod access_test;
+#[cfg(test)]
+mod admission_test;
 #[cfg(test)]
 mod advertised_test;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! The functions set only the fields that the operator controls. Fields that others set stay.
 
+mod account;
 mod backup;
 mod certificates;
 mod config_map;
@@ -27,9 +28,10 @@ mod platform_test;
 #[cfg(test)]
 mod resources_test;
 
+pub(crate) use account::{has_same_hash, write_set_account};
 pub(crate) use backup::{
     BACKUP_CONTAINER, BackupSecret, BackupWorkload, OwnBackup, backup_deployment, backup_secrets,
-    own_url_in_pod,
+    own_url_in_pod, watches_orders, write_backup_account,
 };
 pub(crate) use certificates::{
     admin_host, admin_profile, certificate_secret, client_endpoint, client_profile, endpoint_for,
@@ -41,17 +43,17 @@ pub(crate) use mongodb::{
     claim_owner_reference, mongodb_ca_secret, mongodb_claim, mongodb_secret, mongodb_service,
     mongodb_statefulset, mongodb_uri_secret,
 };
-pub(crate) use mongodb_tls::{is_mongodb_tls_current, mongodb_tls_secret};
+pub(crate) use mongodb_tls::{is_mongodb_tls_current, is_mongodb_tls_usable, mongodb_tls_secret};
 pub(crate) use names::{
     ADMIN_PORT, BACKUP_PORT, BACKUP_URL_ANNOTATION, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY,
     COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, DEFAULTS_ANNOTATION, LABEL_CLUSTER,
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, METRICS_PORT,
-    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, PEER_CA_KEY, PRIVATE_KEY_KEY, PROBES_PORT,
-    TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION, VERSION_ANNOTATION, ZONE_LABEL,
-    admin_secret_name, backup_name, ca_secret_name, client_secret_name, client_service_name,
-    client_url, config_map_name, managed_mongodb_name, mongodb_tls_secret_name,
-    old_selector_labels, owner_reference, peer_url, peers_service_name, selector_labels,
-    selector_text,
+    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, ORDER_ANNOTATION, ORDER_RESTARTS_ANNOTATION,
+    PEER_CA_KEY, PRIVATE_KEY_KEY, PROBES_PORT, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
+    VERSION_ANNOTATION, ZONE_LABEL, admin_secret_name, backup_name, ca_secret_name,
+    client_secret_name, client_service_name, client_url, config_map_name, managed_mongodb_name,
+    mongodb_tls_secret_name, old_selector_labels, owner_reference, peer_url, peers_service_name,
+    selector_labels, selector_text,
 };
 pub(crate) use network_policy::{
     backup_network_policy, mongodb_network_policy, needs_network_policy, network_policy,
@@ -61,4 +63,4 @@ pub(crate) use pod::{DATA_VOLUME, NODE_CONTAINER};
 pub(crate) use pod_monitor::{PodMonitor, Scrape, members_job, pod_monitor};
 pub(crate) use secret_metadata::with_spec_metadata;
 pub(crate) use services::{client_service, fence_of, peers_service};
-pub(crate) use statefulset::{statefulset, template_annotation};
+pub(crate) use statefulset::{is_rendered_alike, statefulset, template_annotation};

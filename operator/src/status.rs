@@ -41,6 +41,12 @@ use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::PlanState;
+use raftery_status::names::conditions::{
+    BACKUP_CURRENT, CERTIFICATES_READY, CLIENTS_AUTHENTICATED, DISASTER_RECOVERY_READY,
+    LEDGER_EXPORTED, MEMBERS_SPREAD, MONITORING_READY, NODE_LOST, PEERS_IDENTIFIED, QUORUM_HEALTHY,
+    QUOTAS_APPLIED, QUOTAS_FIT, READY, RECONCILING, RESTORE_SUCCEEDED, STALLED, STORAGE_FITS,
+    USERS_READY, WRITABLE, ZONES_SPREAD,
+};
 
 use crate::api::{
     Handled, MemberRole, MemberStatus, OperatorNotes, QuotasStatus, RaftClusterStatus,
@@ -48,15 +54,11 @@ use crate::api::{
 use crate::resources::{COMPONENT_NODE, selector_text};
 use conditions::merge_conditions;
 
-pub(crate) use backup_current::{
-    BACKUP_CURRENT, backup_status, may_be_reconnecting, restore_problem, with_fields,
-};
+pub(crate) use backup_current::{backup_status, may_be_reconnecting, restore_problem, with_fields};
 pub(crate) use conditions::ConditionValue;
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
 pub(crate) use takeover::status_of_takeover;
-
-pub(crate) const MONITORING_READY: &str = "MonitoringReady";
 
 /// Minimum time between two writes of the status if only scores have changed.
 const SCORES_WRITE_INTERVAL: Duration = Duration::from_secs(30);
@@ -170,18 +172,15 @@ pub(crate) fn status_without_plan(
     problem: &Problem,
     now: Timestamp,
 ) -> RaftClusterStatus {
-    let mut values = vec![("Reconciling", reconciling::of_problem(problem))];
+    let mut values = vec![(RECONCILING, reconciling::of_problem(problem))];
     if problem.stalls {
         values.extend([
-            (
-                "Ready",
-                ConditionValue::no(problem.reason, &problem.summary),
-            ),
-            ("Stalled", stalled::of_problem(problem)),
+            (READY, ConditionValue::no(problem.reason, &problem.summary)),
+            (STALLED, stalled::of_problem(problem)),
         ]);
         let why = "the operator does not observe the members";
         let unknown = |type_| (type_, ConditionValue::unknown(problem.reason, why));
-        values.extend(["QuorumHealthy", "Writable"].map(unknown));
+        values.extend([QUORUM_HEALTHY, WRITABLE].map(unknown));
         values.extend((previous.condition(BACKUP_CURRENT)).map(|_| unknown(BACKUP_CURRENT)));
     }
     let mut status = previous.clone();
@@ -249,33 +248,33 @@ fn condition_values(
         ready.reason.clone_from(&stalled.reason);
     }
     let mut values = vec![
-        ("Ready", ready),
-        ("Writable", writable::condition(inputs)),
-        ("Reconciling", reconciling::condition(inputs, is_stalled)),
-        ("Stalled", stalled),
-        ("QuorumHealthy", quorum_healthy::condition(inputs)),
-        ("StorageFits", storage::condition(inputs)),
+        (READY, ready),
+        (WRITABLE, writable::condition(inputs)),
+        (RECONCILING, reconciling::condition(inputs, is_stalled)),
+        (STALLED, stalled),
+        (QUORUM_HEALTHY, quorum_healthy::condition(inputs)),
+        (STORAGE_FITS, storage::condition(inputs)),
         (
-            "MembersSpread",
+            MEMBERS_SPREAD,
             members_spread::condition(voters, &inputs.desired.goal),
         ),
-        ("CertificatesReady", certificates_ready::condition(inputs)),
-        ("PeersIdentified", peers_identified::condition(inputs)),
+        (CERTIFICATES_READY, certificates_ready::condition(inputs)),
+        (PEERS_IDENTIFIED, peers_identified::condition(inputs)),
         (
-            "ClientsAuthenticated",
+            CLIENTS_AUTHENTICATED,
             clients_authenticated::condition(inputs, is_auth_enabled),
         ),
     ];
-    values.extend(members_spread::zones(inputs).map(|value| ("ZonesSpread", value)));
-    values.extend(users_ready::condition(inputs).map(|value| ("UsersReady", value)));
-    values.extend(quotas::applied(inputs).map(|value| ("QuotasApplied", value)));
-    values.extend(quota_levels.map(|levels| ("QuotasFit", quotas::fit(inputs, levels))));
-    values.extend(ledger_exported::condition(inputs).map(|value| ("LedgerExported", value)));
+    values.extend(members_spread::zones(inputs).map(|value| (ZONES_SPREAD, value)));
+    values.extend(users_ready::condition(inputs).map(|value| (USERS_READY, value)));
+    values.extend(quotas::applied(inputs).map(|value| (QUOTAS_APPLIED, value)));
+    values.extend(quota_levels.map(|levels| (QUOTAS_FIT, quotas::fit(inputs, levels))));
+    values.extend(ledger_exported::condition(inputs).map(|value| (LEDGER_EXPORTED, value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
     let after_disaster = disaster_recovery::condition(inputs.desired);
-    values.extend(after_disaster.map(|value| ("DisasterRecoveryReady", value)));
-    values.extend(restore_succeeded::condition(inputs).map(|value| ("RestoreSucceeded", value)));
+    values.extend(after_disaster.map(|value| (DISASTER_RECOVERY_READY, value)));
+    values.extend(restore_succeeded::condition(inputs).map(|value| (RESTORE_SUCCEEDED, value)));
     values.extend((inputs.monitoring.clone()).map(|value| (MONITORING_READY, value)));
-    values.extend(members::node_lost(inputs).map(|value| ("NodeLost", value)));
+    values.extend(members::node_lost(inputs).map(|value| (NODE_LOST, value)));
     values
 }

@@ -19,8 +19,9 @@
   verbs: [get, create, patch, delete]
 - apiGroups: [""]
   # Without a quorum, a label on the pods keeps the client Service away from members without data.
+  # Pods are only created in dry runs, which show that a pod that is about to stop can be recreated.
   resources: [pods]
-  verbs: [get, list, watch, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]

@@ -204,7 +204,8 @@ impl ClusterView<'_> {
         })
     }
 
-    fn etcdctl(&self, arguments: &str) -> String {
+    /// Returns an etcdctl command, with the command that prints its settings for this cluster.
+    pub fn etcdctl(&self, arguments: &str) -> String {
         let env = self
             .spec
             .kubectl(&format!("raftery env {}", self.spec.name));

@@ -135,6 +135,10 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     if (view.is_stranded(ordinal) || runs_there) && age >= CACHE_DELAY {
         return Some("it is empty, and bound to a cordoned Kubernetes node".to_owned());
     }
+    if view.is_blank_outside_pool(ordinal) && age >= CACHE_DELAY && !view.is_irreplaceable(ordinal)
+    {
+        return Some("it is empty, and reaches no node that the template selects".to_owned());
+    }
     if view.is_crowded_out(ordinal) && age >= CACHE_DELAY && !view.is_irreplaceable(ordinal) {
         return Some(
             "it is empty, and bound to a Kubernetes node that a voter occupies".to_owned(),

@@ -120,8 +120,7 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn edit_command(&self) -> String {
-        self.spec
-            .kubectl(&format!("edit raftcluster {}", self.spec.name))
+        self.spec.edit_command()
     }
 
     fn wait_for_machine(&self, ordinal: u32) -> Option<Decision> {

@@ -132,6 +132,7 @@ fn is_empty(view: &ClusterView<'_>, ordinal: u32) -> bool {
     view.claim(ordinal).is_none_or(|claim| {
         claim.is_unused
             || view.notes.restore.iter().any(Note::refounds)
+            || (view.notes.reset.iter()).any(|it| it.claims.contains(&claim.version.uid))
             || matches!(template, Some(ClaimTemplate::Current(since)) if claim.created >= *since)
     })
 }

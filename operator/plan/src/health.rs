@@ -19,6 +19,8 @@ pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(900);
 const POD_STATUS_DELAY: Duration = Duration::from_secs(20);
 /// A member that has been unreachable for less time may only be restarting.
 const RESTART_TIME: Duration = Duration::from_secs(10);
+/// A voter with a restored disk gets this long to regain its vote, which keeps its ID and its data.
+const READMISSION_TIME: Duration = Duration::from_secs(30);
 
 /// Why a member needs another disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +131,7 @@ impl<'a> ClusterView<'a> {
         }
         let ordinal = placed.ordinal;
         let fault = match self.presence(placed) {
+            _ if self.awaits_readmission(placed) => None,
             Presence::ExpectedMember(own) if own.rolled_back || own.is_held() => {
                 Some(Fault::RolledBack)
             }
@@ -149,6 +152,21 @@ impl<'a> ClusterView<'a> {
         fault
             .or(self.is_claim_deleted(placed).then_some(Fault::ClaimDeleted))
             .or(self.is_outvoted(placed).then_some(Fault::Outvoted))
+    }
+
+    /// Returns whether a voter with a restored disk can regain its vote, for which it needs a
+    /// response from every other voter.
+    pub(crate) fn is_readmissible(&self, placed: PlacedMember<'a>) -> bool {
+        matches!(self.presence(placed), Presence::ExpectedMember(own) if own.rolled_back && !own.is_held())
+            && !placed.member.is_learner
+            && !self.is_quarantined(placed)
+            && (self.other_voters(placed)).all(|it| self.is_heard(it) || self.is_quarantined(it))
+    }
+
+    pub(crate) fn awaits_readmission(&self, placed: PlacedMember<'a>) -> bool {
+        let since = self.note(placed).and_then(|note| note.readmissible_since);
+        self.is_readmissible(placed)
+            && since.is_none_or(|it| self.time_since(it) < READMISSION_TIME)
     }
 
     /// A container can outlive its kubelet. Its pod is then never ready again.

@@ -3,11 +3,14 @@
 use crate::decision::{Decision, Obstacle};
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember, Presence};
-use crate::{audition, disks, gates, replace, size};
+use crate::{audition, disks, gates, node_pool, replace, scale_up, size};
 
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     if let Some(learner) = view.learner() {
         return advance_learner(view, learner);
+    }
+    if let Some(hold) = scale_up::hold(view).filter(|_| replace::outgoing(view).is_none()) {
+        return Some(hold);
     }
     let vacant = (0..size::wanted_ordinals(view)).filter(|ordinal| {
         view.member_at(*ordinal).is_none() && view.why_vacant(*ordinal).is_none()
@@ -18,19 +21,10 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
-    let incarnation = view
-        .node(ordinal)
-        .filter(|node| node.identity.is_none())?
-        .incarnation;
-    if view.claim(ordinal)?.terminating || view.pod(ordinal)?.terminating {
+    if !view.may_join(ordinal) {
         return None;
     }
-    if view.is_misplaced(ordinal)
-        || view.displaced_voter(ordinal).is_some()
-        || view.must_leave_machine(ordinal)
-    {
-        return None;
-    }
+    let incarnation = view.node(ordinal)?.incarnation;
     let config_index = view.config_index();
     let id = incarnation.member_id(config_index);
     let summary = format!(
@@ -63,13 +57,24 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
     if !view.is_up_to_date(learner) {
         return Some(wait(view, ordinal));
     }
-    if let Some(wait) = audition::wait_for(view, learner) {
+    if let Some(wait) =
+        audition::wait_for(view, learner).or_else(|| node_pool::wait_for_trial(view, learner))
+    {
         return Some(wait);
     }
     // Raft only swaps a minority of the voters. Smaller clusters grow first and shrink afterwards.
-    let is_complete = view.voter_count() >= view.spec.replicas.max(3);
+    let hold = scale_up::hold(view);
+    let is_complete = view.voter_count() >= view.spec.replicas.max(3) || hold.is_some();
     if let Some(voter) = replace::outgoing(view).filter(|_| is_complete) {
         return Some(replace::swap(view, voter, learner));
+    }
+    if let Some(hold) = hold {
+        // A learner holds up rollouts, so it does not wait for ever.
+        let since = view.note(learner).and_then(|it| it.caught_up_at);
+        if since.is_some_and(|it| view.time_since(it) >= view.spec.patience()) {
+            return Some(replace::remove(view, learner, &hold.summary));
+        }
+        return Some(hold);
     }
     let config_index = view.config_index();
     Some(Decision::step(
@@ -153,6 +158,10 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         return wait;
     }
     let wait = advise_uncordon(view, voter, wait);
+    // Giving up the old member only helps if its successor would then be admitted.
+    if gates::admits_successor(view, voter.ordinal).is_err() {
+        return wait;
+    }
     let command = if view.is_dead(voter) {
         view.replace_command(voter.ordinal)
     } else if view.voter_count() > 2 && gates::may_disturb(view, voter).is_ok() {
@@ -173,17 +182,15 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
 }
 
 fn advise_uncordon(view: &ClusterView<'_>, voter: PlacedMember<'_>, wait: Decision) -> Decision {
-    if !view.must_leave_machine(voter.ordinal) {
+    let seen = (view.seen(voter.ordinal)).and_then(|it| Some(&it.machine.as_ref()?.name));
+    let node = seen.or_else(|| Some(&view.note(voter)?.place.as_ref()?.node));
+    let Some(node) = node.filter(|_| view.must_leave_machine(voter.ordinal)) else {
         return wait;
-    }
-    let machine = view
-        .seen(voter.ordinal)
-        .and_then(|seen| seen.machine.as_ref());
+    };
     let advice = format!(
-        "{} To keep {} on its cordoned Kubernetes node, run `kubectl uncordon {}`.",
+        "{} To keep {} on its cordoned Kubernetes node, run `kubectl uncordon {node}`.",
         wait.advice.as_deref().unwrap_or_default(),
-        voter.member.name,
-        machine.map_or("NODE", |machine| &machine.name)
+        voter.member.name
     );
     wait.advise(advice)
 }

@@ -6,10 +6,12 @@
 //! The planner has no I/O and does not depend on Kubernetes' types. `tests/walks` tests it against
 //! a model of Kubernetes.
 
+mod admission;
 mod audition;
 pub mod backup_stop;
 pub mod certificates;
 mod clients;
+mod command;
 mod decision;
 mod disks;
 mod domains;
@@ -27,6 +29,7 @@ mod join;
 mod leadership;
 pub mod mongodb;
 mod moved;
+mod node_pool;
 mod notes;
 mod observed;
 mod placement;
@@ -39,6 +42,7 @@ mod replace;
 pub mod restore;
 mod restore_state;
 mod rollout;
+mod scale_up;
 mod shortage;
 mod size;
 mod slot;
@@ -55,15 +59,17 @@ mod veto;
 mod view;
 mod volumes;
 
+pub use admission::{Admission, Mobility, SKIP_ADMISSION_ANNOTATION};
 pub use clients::{Refusal, format_bytes};
+pub use command::kubectl;
 pub use decision::Obstacle;
 pub use domains::{Domain, Place};
 pub use fence::{Fence, PendingRecovery};
 pub use growth::{SEGMENTS_PER_VOLUME, largest_quota, volume_for};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
 pub use notes::{
-    Audition, FailedRollout, Grown, HandledRequests, MemberNote, Notes, Quarantine, RolloutSlot,
-    Slowness, Spread, Steering,
+    Audition, FailedRollout, Grown, HandledRequests, MemberNote, Move, Notes, Quarantine,
+    RolloutSlot, Slowness, Spread, Steering,
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,
@@ -71,7 +77,7 @@ pub use observed::{
     NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet,
     WaitingFor,
 };
-pub use plan::{Plan, PlanState, Workload, plan};
+pub use plan::{Plan, PlanState, Workload, plan, plan_with_admission};
 pub use shortage::Shortage;
 pub use spec::{FailSlow, Growth, RecoverRequest, Spec, TransferRequest};
 pub use step::{Grace, Step};

@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use crate::domains::Place;
 use crate::fence::Fence;
 use crate::ids::{ClusterId, Lineage, MemberId};
-use crate::restore_state::{Note, Reset};
+use crate::restore_state::{Attempt, Note, Reset};
 pub use grown::Grown;
 pub use slowness::Slowness;
 pub(crate) use slowness::has_recovered;
-pub(crate) use spread::Rebalance;
-pub use spread::{Spread, Steering};
+pub(crate) use spread::{Eviction, Rebalance};
+pub use spread::{Move, Spread, Steering};
 
 /// The operator's notes about one cluster. The serialised form is part of `status.operator`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Notes {
-    /// `status.founded`: the cluster may hold data. Only a restore in place resets it.
+    /// `status.founded`: the cluster may hold data. Only a restore resets it.
     #[serde(skip)]
     pub founded: bool,
     /// `status.clusterID`.
@@ -70,9 +70,12 @@ pub struct Notes {
     /// The last restore in place.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<Note>,
-    /// Set while a volume may have data from before a restore in place.
+    /// Set while a volume may have data from before a restore in place, or from an abandoned restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
+    /// Set from the bootstrap of a restored cluster until it has opened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Attempt>,
     /// The ordinals whose old member was lately told to end, and when.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) told_to_end: Vec<Since<u32>>,
@@ -141,6 +144,9 @@ pub struct MemberNote {
     /// Since when the member has been unreachable although its container could run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) silent_since: Option<Timestamp>,
+    /// Since when this voter with a restored disk has been able to regain its vote.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) readmissible_since: Option<Timestamp>,
     /// When the operator started to replace the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacing_since: Option<Timestamp>,

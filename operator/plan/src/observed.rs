@@ -89,6 +89,7 @@ pub struct Ordinal {
     /// Where the pod is scheduled.
     pub place: Option<Place>,
     /// That node would not take the pod again, because of its labels or a taint other than a drain's.
+    /// Only [`crate::plan()`] reads it, in place of [`crate::Admission::stranded`].
     pub is_barred: bool,
     /// The claim of the data volume.
     pub claim: Option<Claim>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::admission::Admission;
 use crate::decision::{Decision, Obstacle};
 use crate::notes::Notes;
 use crate::observed::{Blocker, Observed};
@@ -20,7 +21,7 @@ type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 23] = [
+const WITH_LEADER: [Part; 24] = [
     quarantine::report,
     takeover::mark_old_claims,
     replace::plan,
@@ -42,6 +43,7 @@ const WITH_LEADER: [Part; 23] = [
     rollout::update_settings,
     volumes::plan,
     expansion::restart_voter,
+    placement::restart_voter,
     wait_for_voters,
     volumes::report_other_class,
 ];
@@ -117,15 +119,34 @@ pub struct Workload {
 }
 
 /// Plans the next step. `notes` are those of the last plan that was stored.
-pub fn plan(spec: &Spec, observed: &Observed, mut notes: Notes, now: Timestamp) -> Plan {
+pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+    let barred = observed.ordinals.iter().filter(|(_, seen)| seen.is_barred);
+    let admission = Admission {
+        stranded: barred.map(|(ordinal, _)| *ordinal).collect(),
+        // This caller cannot pass the Service's copy, so the stored notes stand in for it.
+        attempt: notes.attempt.clone(),
+        ..Admission::default()
+    };
+    plan_with_admission(spec, observed, &admission, notes, now)
+}
+
+/// Like [`plan`], but stops no working pod whose successor could not start.
+pub fn plan_with_admission(
+    spec: &Spec,
+    observed: &Observed,
+    admission: &Admission,
+    mut notes: Notes,
+    now: Timestamp,
+) -> Plan {
+    restore::resume_attempt(spec, observed, admission, &mut notes);
     let observed = &*restore::hide_old_data(observed, &mut notes);
-    let notes = restore::refresh(spec, observed, notes, now);
+    let notes = restore::refresh(spec, observed, admission, notes, now);
     let spec = &*restore::spec_for(spec, &notes);
     let hold = || stop::hold(&ClusterView::new(spec, observed, notes.clone(), now));
     let Some(hold) = (spec.replicas == 0).then(hold).flatten() else {
-        return plan_for(spec, observed, notes, now);
+        return plan_for(spec, observed, admission, notes, now);
     };
-    let mut plan = plan_for(&hold.spec, observed, notes, now);
+    let mut plan = plan_for(&hold.spec, observed, admission, notes, now);
     let mut summary = format!("waiting to stop: {}", hold.why);
     if plan.state == PlanState::Steady {
         plan.state = PlanState::Waiting;
@@ -140,15 +161,22 @@ pub fn plan(spec: &Spec, observed: &Observed, mut notes: Notes, now: Timestamp) 
     Plan { summary, ..plan }
 }
 
-fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
+fn plan_for(
+    spec: &Spec,
+    observed: &Observed,
+    admission: &Admission,
+    notes: Notes,
+    now: Timestamp,
+) -> Plan {
     let mut before = ClusterView::new(spec, observed, notes, now);
     before.refresh_fence();
     let mut view = ClusterView::new(spec, observed, before.notes, now);
+    view.admission = admission;
     view.lift_fence();
     view.refresh_recovery();
     view.refresh_quarantines();
     view.refresh_progress();
-    let restoring = restore::plan(&view);
+    let restoring = restore::plan(&view).or_else(|| restore::fence_attempt(&view));
     let conflict = || founding::find_conflict(&view).filter(|_| restoring.is_none());
     let blocked = observed.blocker.as_ref().map(report_blocker);
     if let Some(wait) = blocked.or_else(conflict) {
@@ -159,7 +187,8 @@ fn plan_for(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> P
         Some(decision) => (PlanState::Waiting, decision),
         None => {
             view.refresh_notes();
-            decide(&view)
+            let (state, decision) = decide(&view);
+            (state, restore::advance_attempt(&mut view, decision))
         }
     };
     if !state.is_idle() && !view.notes.replaces_members() {
@@ -226,6 +255,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         return (state, rollout::renew_broken_pod(view).unwrap_or(wait));
     }
     let chosen = Decision::choose(WITH_LEADER.iter().filter_map(|part| part(view)));
+    let chosen = chosen.or_else(|| restore::report_fenced_pod(view));
     let chosen = chosen.or_else(|| rollout::report_failure(view));
     match chosen.or_else(|| slot::wait(view)) {
         Some(decision) if !founded => (PlanState::Founding, decision),
@@ -234,6 +264,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
         None => {
             let mut remarks = replace::describe_slow_members(view);
             remarks.extend(view.describe_temporary_member());
+            remarks.extend(placement::describe_wait_for_slot(view));
             let remarks = remarks.join("; ");
             let summary = if remarks.is_empty() {
                 "up to date"
@@ -300,6 +331,9 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
     // A wait for a user or a slot needs no clock, and must not use up the time of the next wait.
     if is_idle || deadline.is_zero() || deadline == Duration::MAX {
         view.notes.progress = None;
+    }
+    if is_idle && view.notes.spread.running_attempt().is_none() {
+        view.notes.spread.moving = None;
     }
     if let Some(step) = &decision.step {
         view.note_step(step);

@@ -73,7 +73,10 @@ impl<'a> ClusterView<'a> {
 
     pub(crate) fn note_step(&mut self, step: &Step) {
         let is_caused_by_user = self.voters().any(|voter| {
-            let is_move = || volumes::must_move(self, voter) && self.fault(voter).is_none();
+            let is_move = || {
+                (volumes::must_move(self, voter) || self.must_leave_pool(voter.ordinal))
+                    && self.fault(voter).is_none()
+            };
             step.ordinal() == Some(voter.ordinal) && (is_move() || replace::is_exempt(self, voter))
         });
         let notes = &mut self.notes;
@@ -176,6 +179,11 @@ impl<'a> ClusterView<'a> {
             place: (self.place(placed.ordinal).cloned()).or_else(|| known?.place.clone()),
             unreachable_since: (!is_heard).then(|| unreachable_since.unwrap_or(self.now)),
             silent_since: is_silent.then(|| silent_since.unwrap_or(self.now)),
+            readmissible_since: (self.is_readmissible(placed)).then(|| {
+                known
+                    .and_then(|note| note.readmissible_since)
+                    .unwrap_or(self.now)
+            }),
             replacing_since: known.and_then(|note| note.replacing_since),
             slowness: self.refreshed_slowness(placed),
             caught_up_at: known
@@ -230,7 +238,9 @@ impl<'a> ClusterView<'a> {
             self.notes.failed_rollout = Some(FailedRollout {
                 template: wanted.clone(),
                 reason: self.wait_for(ordinal).summary,
-                claim: self.claim(ordinal).map(|claim| claim.version.uid.clone()),
+                // The volume of a successor ends with the rollback, which is no reason to try again.
+                claim: (self.claim(ordinal).filter(|_| !self.changes_pool()))
+                    .map(|claim| claim.version.uid.clone()),
             });
         }
     }

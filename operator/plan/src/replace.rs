@@ -31,6 +31,7 @@ enum Reason {
     Cordoned,
     Slow,
     StorageClass,
+    NodePool,
 }
 
 /// Starts, cancels or continues replacements. The voters whose data is gone come first.
@@ -138,6 +139,7 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
         Reason::Cordoned => "its volume is bound to a cordoned Kubernetes node".to_owned(),
         Reason::Slow => format!("it is slow: {}", view.slowness_evidence(voter)),
         Reason::StorageClass => "its volume does not have the storage class of the spec".to_owned(),
+        Reason::NodePool => "its volume reaches no node that the new template selects".to_owned(),
     };
     if is_started(view, voter) {
         let removal = || leadership::prepare_removal(view, voter, remove(view, voter, &why));
@@ -146,6 +148,11 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     match reason {
         Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
         Reason::StorageClass if is_busy(view, voter) || !view.is_well(voter) => None,
+        // One whose pod already has the template cannot return, and would hold up the other moves.
+        Reason::NodePool if is_busy(view, voter) && !view.is_dead(voter) => None,
+        Reason::NodePool if view.admission.refusal.is_some() => {
+            gates::admits_successor(view, ordinal).err().map(|it| *it)
+        }
         Reason::Fault(_) if is_limit_reached(view) && !is_exempt(view, voter) => Some(
             Decision::wait(format!(
                 "{voter} must be replaced because {why}, but {LIMIT_REACHED}"
@@ -161,7 +168,8 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
         | Reason::Fault(_)
         | Reason::Cordoned
         | Reason::Slow
-        | Reason::StorageClass => {
+        | Reason::StorageClass
+        | Reason::NodePool => {
             let summary = format!("start replacing {voter}: {why}");
             Some(Decision::step(
                 Step::StartReplacement { id, ordinal },
@@ -189,6 +197,9 @@ fn reason<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Reason>
         .map(Reason::Fault)
         .or(is_drained.then_some(Reason::Cordoned))
         .or(volumes::must_move(view, voter).then_some(Reason::StorageClass))
+        .or(view
+            .must_leave_pool(voter.ordinal)
+            .then_some(Reason::NodePool))
         .or(is_slow.then_some(Reason::Slow))
 }
 

@@ -6,9 +6,12 @@
 //! ```
 //!
 //! `phases` advances the note. This file chooses the steps, and leaves `Restoring` to the founding.
+//! `attempt` lets that founding begin again, also in a restore after a disaster.
 
+mod attempt;
 mod phases;
 mod reset;
+mod spare;
 mod texts;
 mod volumes;
 
@@ -16,16 +19,19 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::decision::{Decision, Obstacle};
-use crate::disks;
 use crate::notes::Notes;
 use crate::spec::Spec;
 use crate::step::{Grace, Step};
 use crate::view::ClusterView;
+use crate::{disks, gates};
 
+pub use crate::admission::ABANDON_RESTORE_ANNOTATION;
 pub use crate::restore_state::request::{Point, Request};
 pub use crate::restore_state::{
-    LastWrite, Note, Order, Phase, Progress, Proof, Report, Reset, Room, Seen,
+    Attempt, AttemptState, LastWrite, Note, Order, Phase, Progress, Proof, Report, Reset, Room,
+    Seen,
 };
+pub(crate) use attempt::{advance_attempt, fence_attempt, resume_attempt};
 pub(crate) use phases::refresh;
 pub(crate) use reset::hide_old_data;
 
@@ -73,14 +79,17 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Restarts a pod that listens on the wrong port. That also ends the connections of its clients.
 fn restart_pod(view: &ClusterView<'_>, is_fenced: bool) -> Option<Decision> {
+    let spare = (view.notes.restore.as_ref()).and_then(|note| note.spare);
     let (ordinal, pod) = view.pods().find(|(ordinal, pod)| {
         view.is_fenced(*ordinal) != is_fenced
+            && spare.is_none_or(|it| it == *ordinal)
             && view.creates_pods(is_fenced)
             && !pod.terminating
             // A stop ends it anyway.
             && view.spec.replicas > 0
             // Such a volume would end with its pod.
             && !view.is_claim_terminating(*ordinal)
+            && keep_fenced_pod(view, *ordinal).is_none()
     })?;
     let step = Step::DeletePod {
         ordinal,
@@ -94,6 +103,29 @@ fn restart_pod(view: &ClusterView<'_>, is_fenced: bool) -> Option<Decision> {
         "admit clients again"
     };
     Some(Decision::step(step, format!("restart pod {name} to {aim}")))
+}
+
+/// Returns why a pod that a cancelled or refused restore has fenced keeps running. It still votes,
+/// which a missing pod would not. A change of the spec may be the remedy, so it ends the wait.
+fn keep_fenced_pod(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
+    let note = view.notes.restore.as_ref()?;
+    if note.is_under_way()
+        || !view.is_fenced(ordinal)
+        || !view.responds(ordinal)
+        || view.is_on_trial()
+    {
+        return None;
+    }
+    let (wait, name) = (
+        gates::may_stop(view, ordinal).err()?,
+        view.spec.pod_name(ordinal),
+    );
+    Some(wait.in_context(&format!("waiting to restart {name} to admit clients again")))
+}
+
+/// Reports such a pod. Healing goes on meanwhile.
+pub(crate) fn report_fenced_pod(view: &ClusterView<'_>) -> Option<Decision> {
+    (view.pods()).find_map(|(ordinal, _)| keep_fenced_pod(view, ordinal))
 }
 
 fn wait_for_last_write(view: &ClusterView<'_>, note: &Note) -> Decision {

@@ -44,7 +44,9 @@ pub struct Note {
     /// The ordinals that did not respond before clients were locked out, nor since. The new cluster does not wait for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) absent: Vec<u32>,
-
+    /// The ordinal that restarts first. The others keep serving until it has returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) spare: Option<u32>,
     /// The keys of earlier requests, to which a GitOps tool may revert the annotation.
     pub(crate) earlier: Vec<String>,
 }
@@ -60,6 +62,47 @@ pub struct Reset {
     pub incarnations: BTreeSet<Incarnation>,
     /// The UIDs of the claims that no member of the restored cluster has taken yet.
     pub claims: BTreeSet<String>,
+}
+
+/// A cluster that a restore bootstraps, in place or after a disaster. The client Service has a copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Attempt {
+    /// The ID of the new cluster.
+    pub cluster_id: ClusterId,
+    /// Whether it can open.
+    pub state: AttemptState,
+    /// Once it is abandoned, the UIDs of the pods that may have its data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pods: Vec<String>,
+}
+
+/// Whether the cluster of an [`Attempt`] can open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AttemptState {
+    /// It has never been allowed to import, so it has no data.
+    Closed,
+    /// It may import, and then opens without the operator.
+    Released,
+    /// Its members erase their data, and the client Service selects no pod.
+    Abandoned,
+}
+
+impl Attempt {
+    pub(crate) fn new(cluster_id: ClusterId, state: AttemptState) -> Self {
+        Self {
+            cluster_id,
+            state,
+            pods: Vec::new(),
+        }
+    }
+
+    /// Returns whether the restore begins again without this cluster.
+    pub fn is_abandoned(&self) -> bool {
+        self.state == AttemptState::Abandoned
+    }
 }
 
 /// The phases of a restore, in their order.

@@ -22,6 +22,7 @@ pub(crate) fn renew_broken_pod(view: &ClusterView<'_>) -> Option<Decision> {
             && !view.is_machine_away(*ordinal)
             // Kubernetes deletes a terminating claim together with its pod.
             && !view.is_claim_terminating(*ordinal)
+            && !view.must_leave_pool(*ordinal)
             && is_broken(view, *ordinal, pod)
     });
     // A node that responds is the better canary, because its disk works.
@@ -50,8 +51,19 @@ pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
         .voters()
         .filter_map(|voter| Some((voter, view.pod(voter.ordinal)?)))
         .filter(|(_, pod)| pod.template != view.spec.template)
-        .min_by_key(|(voter, _)| (view.is_well(*voter), view.is_leader(*voter)))?;
+        .min_by_key(|(voter, _)| {
+            let is_replaced = view.must_leave_pool(voter.ordinal);
+            (is_replaced, view.is_well(*voter), view.is_leader(*voter))
+        })?;
     let (ordinal, name) = (voter.ordinal, &voter.member.name);
+    if view.must_leave_pool(ordinal) {
+        let other = view.other_voters(voter).find(|it| !view.is_well(*it));
+        let wait = match other {
+            Some(other) => view.wait_for(other.ordinal),
+            None => Decision::wait("another change is in progress"),
+        };
+        return Some(wait.in_context(&format!("waiting to move {name} to other nodes")));
+    }
     if let Some(wait) = wait_before_restart(view, voter, pod) {
         return Some(wait.in_context(&format!("waiting to restart {name}")));
     }
@@ -68,22 +80,36 @@ pub(crate) fn restart_voter(view: &ClusterView<'_>) -> Option<Decision> {
         let restart = Decision::step(delete_pod(ordinal, pod), summary);
         return Some(renew(view, restart));
     }
-    // The API server checks evictions against the disruption budget, one after the other. So a
-    // drain at the same moment cannot cost the quorum. One or two voters have no budget to spend.
-    let step = if view.voter_count() > 2 {
-        Step::EvictPod {
-            ordinal,
-            uid: pod.version.uid.clone(),
-        }
-    } else {
-        delete_pod(ordinal, pod)
-    };
-    let budgets = view.spec.kubectl("get poddisruptionbudgets");
-    let restart = Decision::step(step, format!("restart pod {name} with the new template"));
     Some(renew(
         view,
-        restart.advise(format!("If its eviction is refused, see {budgets}.")),
+        evict(view, ordinal, pod, "with the new template"),
     ))
+}
+
+/// Restarts a voter with the template that it has. Returns `None` while that is not safe.
+pub(crate) fn restart_unchanged<'a>(
+    view: &ClusterView<'a>,
+    voter: PlacedMember<'a>,
+    purpose: &str,
+) -> Option<Decision> {
+    let (ordinal, pod) = (voter.ordinal, view.pod(voter.ordinal)?);
+    let set = view.observed.statefulset.as_ref()?;
+    // The pod must come back, and as it is. A deleted PVC would end with it.
+    let returns = set.is_settled
+        && set.template == pod.template
+        && view.statefulset_template(false) == pod.template
+        && set.create_error.is_none()
+        && !view.is_claim_terminating(ordinal);
+    let is_in_doubt =
+        !view.notes.quarantined.is_empty() || view.voters().any(|it| view.difference(it).is_some());
+    if !returns || is_in_doubt || wait_before_restart(view, voter, pod).is_some() {
+        return None;
+    }
+    if view.is_leader(voter) && view.voter_count() > 1 {
+        let why = "the leader will be restarted";
+        return Some(leadership::hand_over(view, voter, why));
+    }
+    Some(evict(view, ordinal, pod, purpose))
 }
 
 /// Reports a pod that fails with a new template, before the template is taken back.
@@ -135,6 +161,7 @@ fn is_broken(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> bool {
     // A member that needs another disk would fail with any template.
     if pod.ready
         || placed.is_some_and(|placed| view.is_heard(placed) || view.fault(placed).is_some())
+        || placed.is_some_and(|placed| view.awaits_readmission(placed))
     {
         return false;
     }
@@ -199,7 +226,11 @@ pub(crate) fn wait_before_restart<'a>(
     if view.observed.has_bad_secret {
         return Some(Decision::wait("a Secret that spec.tls names is unusable"));
     }
-    if pod.terminating || !view.responds(voter.ordinal) || view.is_machine_away(voter.ordinal) {
+    if pod.terminating
+        || !view.responds(voter.ordinal)
+        || view.is_machine_away(voter.ordinal)
+        || view.awaits_readmission(voter)
+    {
         return Some(view.wait_for(voter.ordinal));
     }
     if let Some(fault) = view.fault(voter) {
@@ -213,6 +244,10 @@ pub(crate) fn wait_before_restart<'a>(
     let is_repair =
         awaits_new_certificate(view, voter.ordinal) && view.other_voters(voter).all(works);
     if !is_repair && let Err(wait) = gates::may_disturb(view, voter) {
+        return Some(*wait);
+    }
+    let is_working = !is_repair && (pod.ready || view.is_heard(voter));
+    if is_working && let Err(wait) = gates::may_stop(view, voter.ordinal) {
         return Some(*wait);
     }
     let is_founded = view.leader.is_some_and(|it| it.identity.is_founded());
@@ -254,6 +289,22 @@ fn renew(view: &ClusterView<'_>, decision: Decision) -> Decision {
         renews_pod: true,
         ..decision
     }
+}
+
+fn evict(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, purpose: &str) -> Decision {
+    // The API server checks evictions against the disruption budget, one after the other. So a
+    // drain at the same moment cannot cost the quorum. One or two voters have no budget to spend.
+    let step = if view.voter_count() > 2 {
+        Step::EvictPod {
+            ordinal,
+            uid: pod.version.uid.clone(),
+        }
+    } else {
+        delete_pod(ordinal, pod)
+    };
+    let budgets = view.spec.kubectl("get poddisruptionbudgets");
+    let summary = format!("restart pod {} {purpose}", view.spec.pod_name(ordinal));
+    Decision::step(step, summary).advise(format!("If its eviction is refused, see {budgets}."))
 }
 
 fn delete_pod(ordinal: u32, pod: &Pod) -> Step {

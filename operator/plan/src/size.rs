@@ -10,8 +10,8 @@ use crate::{leadership, replace};
 /// Returns the number of ordinals that should have a member: one more than in the spec while a
 /// voter waits for its replacement, or while the operator looks for a better Kubernetes node.
 pub(crate) fn wanted_ordinals(view: &ClusterView<'_>) -> u32 {
-    let rebalances =
-        view.notes.spread.running_attempt().is_some() && view.first_vacancy() == view.spec.replicas;
+    let rebalances = (view.notes.spread.running_attempt()).is_some_and(|it| it.eviction.is_none())
+        && view.first_vacancy() == view.spec.replicas;
     view.spec.replicas + u32::from(rebalances || replace::outgoing(view).is_some())
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 
+use crate::command::kubectl;
 use crate::ids::{Lineage, MemberId};
 use crate::restore_state::request::Request;
 use crate::veto::FailSlowVeto;
@@ -136,8 +137,13 @@ impl Spec {
     }
 
     /// Returns a kubectl command for the namespace of the cluster, to be shown to users.
-    pub(crate) fn kubectl(&self, arguments: &str) -> String {
-        format!("`kubectl {arguments} -n {}`", self.namespace)
+    pub fn kubectl(&self, arguments: &str) -> String {
+        kubectl(&self.namespace, arguments)
+    }
+
+    /// Returns the command that edits the RaftCluster.
+    pub fn edit_command(&self) -> String {
+        self.kubectl(&format!("edit raftcluster {}", self.name))
     }
 
     /// Returns how long a new pod or a learner may fail before the operator gives it up.

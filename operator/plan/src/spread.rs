@@ -25,16 +25,20 @@ struct Rank {
 
 impl<'a> ClusterView<'a> {
     pub(crate) fn refresh_survived_domains(&mut self) {
-        let size = self.voter_notes().count();
         for domain in Domain::ALL {
-            let counts = domain.count(self.voter_notes().flat_map(|it| &it.place));
-            if size >= 3
-                && counts.values().sum::<usize>() == size
-                && counts.values().all(|it| *it <= Domain::voters_max(size))
-            {
+            if self.survives(domain) {
                 self.notes.spread.survived.insert(domain);
             }
         }
+    }
+
+    /// Returns whether the quorum of the present voters survives the loss of any domain of this kind.
+    pub(crate) fn survives(&self, domain: Domain) -> bool {
+        let size = self.voter_notes().count();
+        let counts = domain.count(self.voter_notes().flat_map(|it| &it.place));
+        size >= 3
+            && counts.values().sum::<usize>() == size
+            && counts.values().all(|it| *it <= Domain::voters_max(size))
     }
 
     /// Returns the ordinals of the best `spec.replicas` voters.
@@ -46,6 +50,18 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn is_improved_by(&self, ordinal: u32, place: Option<&Place>) -> bool {
         let rank = |newcomer| self.best_voters(newcomer).map(|it| it.0);
         rank(None).is_none_or(|now| rank(Some((ordinal, place))) < Some(now))
+    }
+
+    /// Returns the excess for nodes and for zones, once the voter at this ordinal has moved to this place.
+    pub(crate) fn excess_after(&self, moved: Option<(u32, &Place)>) -> [usize; 2] {
+        Domain::ALL.map(|domain| {
+            let places = self.voter_notes().filter_map(|it| match moved {
+                Some((ordinal, place)) if ordinal == it.ordinal => Some(place),
+                Some(_) | None => it.place.as_ref(),
+            });
+            let counts = self.notes.spread.survived.contains(&domain);
+            domain.excess(places.filter(|_| counts), self.spec.replicas as usize)
+        })
     }
 
     /// Returns whether no new member could improve the cluster, wherever it ran.
@@ -66,6 +82,25 @@ impl<'a> ClusterView<'a> {
             && self.is_vacant(ordinal)
             && self.is_blank(ordinal)
             && !self.is_improved_by(ordinal, self.place(ordinal))
+    }
+
+    pub(crate) fn describe_misplaced(&self, ordinal: u32) -> Option<String> {
+        let (name, node) = (self.spec.pod_name(ordinal), &self.place(ordinal)?.node);
+        Some(format!(
+            "{name} was scheduled on Kubernetes node {node}, where its vote would weaken the spread"
+        ))
+    }
+
+    /// Returns whether a blank node runs at this ordinal, and is going to stay there.
+    pub(crate) fn may_join(&self, ordinal: u32) -> bool {
+        self.is_vacant(ordinal)
+            && self.is_blank(ordinal)
+            && self.claim(ordinal).is_some_and(|it| !it.terminating)
+            && self.pod(ordinal).is_some_and(|it| !it.terminating)
+            && !self.is_misplaced(ordinal)
+            && self.displaced_voter(ordinal).is_none()
+            && !self.must_leave_machine(ordinal)
+            && !self.is_blank_outside_pool(ordinal)
     }
 
     /// Returns the voter that cannot be scheduled since this blank node has taken its Kubernetes node. A new
@@ -138,10 +173,7 @@ impl<'a> ClusterView<'a> {
             return None;
         }
         if self.is_misplaced(ordinal) {
-            let (name, node) = (self.spec.pod_name(ordinal), &self.place(ordinal)?.node);
-            return Some(format!(
-                "{name} was scheduled on Kubernetes node {node}, where its vote would weaken the spread"
-            ));
+            return self.describe_misplaced(ordinal);
         }
         let has_no_room = match self.pod(ordinal) {
             Some(pod) => {

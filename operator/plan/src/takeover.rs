@@ -125,7 +125,7 @@ pub fn plan(spec: &Spec, observed: &Observed, phase: Phase, now: Timestamp) -> P
         Phase::Done => Plan::wait(Phase::Done, "the cluster was taken over"),
     };
     if spec.paused && (plan.step.is_some() || plan.phase != phase) {
-        let edit = spec.kubectl(&format!("edit raftcluster {}", spec.name));
+        let edit = spec.edit_command();
         return Plan::wait(phase, format!("paused; otherwise: {}", plan.summary)).stall(
             "TakeoverBlocked",
             format!("To continue, set spec.paused to false with {edit}."),

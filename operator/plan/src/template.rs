@@ -46,15 +46,33 @@ impl<'a> ClusterView<'a> {
                 self.pod(ordinal).is_none_or(|pod| pod.terminating)
                     && !self.is_machine_away(ordinal)
             };
-            self.holds_spec_template()
-                && self.may_add_canary()
-                && (0..self.pods_requested()).any(is_going)
+            self.awaits_pod_in_pool()
+                || ((self.holds_spec_template() || self.has_refused_pod())
+                    && self.may_add_canary()
+                    && (0..self.pods_requested()).any(is_going))
         };
         if renews_pod || awaits_canary() {
             self.target_template()
         } else {
             self.safe_template()
         }
+    }
+
+    /// Returns whether Kubernetes refuses a pod that a rollout would wait for. The new template may
+    /// be the cure, so that pod becomes its canary.
+    fn has_refused_pod(&self) -> bool {
+        let (set, members) = (self.observed.statefulset.as_ref(), &self.notes.members);
+        let is_short = members.len() < self.spec.replicas.min(3) as usize;
+        let is_missing = |ordinal: u32| {
+            (is_short || members.iter().any(|it| it.ordinal == ordinal))
+                && self.pod(ordinal).is_none()
+                && self.claim(ordinal).is_some_and(|it| !it.terminating)
+        };
+        set.is_some_and(|set| {
+            set.is_settled && set.create_error.is_some() && set.template == self.safe_template()
+        }) && self.admission.refusal.is_none()
+            && self.room_for_pods(&[], 1).is_ok()
+            && (0..self.pods_requested()).any(is_missing)
     }
 
     /// Returns whether another pod may try the template. Without a quorum no canary can become
@@ -115,7 +133,9 @@ impl<'a> ClusterView<'a> {
         let has_alternative = self
             .pods()
             .any(|(_, pod)| pod.ready && pod.template != *wanted);
-        if !(fails && has_alternative) && self.voters().any(|voter| self.proves_template(voter)) {
+        if !((fails && has_alternative) || self.is_majority_outside_pool())
+            && self.voters().any(|voter| self.proves_template(voter))
+        {
             return Some(wanted.clone());
         }
         let running = || {
@@ -244,6 +264,7 @@ impl<'a> ClusterView<'a> {
                 (Some(placed), _) => {
                     self.time_unreachable(placed) >= patience
                         && !self.has_lost_its_data(placed)
+                        && !self.awaits_readmission(placed)
                         && !self.is_quarantined(placed)
                 }
                 (None, Some(_)) => !self.responds(ordinal),

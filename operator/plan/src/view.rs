@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::admission::{Admission, NOT_ASKED};
 use crate::fence::PendingRecovery;
 use crate::ids::{Lineage, MemberId};
 use crate::notes::{MemberNote, Notes};
@@ -20,6 +21,7 @@ pub struct ClusterView<'a> {
     /// What the user asks for.
     pub spec: &'a Spec,
     pub(crate) observed: &'a Observed,
+    pub(crate) admission: &'a Admission,
     pub(crate) notes: Notes,
     pub(crate) now: Timestamp,
     /// The current leader, if a majority of the voters confirms it.
@@ -68,6 +70,7 @@ impl<'a> ClusterView<'a> {
         let mut view = Self {
             spec,
             observed,
+            admission: &NOT_ASKED,
             notes,
             now,
             leader: None,

@@ -12,20 +12,21 @@ use crate::api::{ManagedMongodb, parse_bytes, with_unit};
 use crate::error::Error;
 use crate::kubernetes::version_of;
 use crate::observe::ObservedMongodb;
-use crate::resources::mongodb::{has_other_class, member_uri_secret, with_current_uris};
+use crate::resources::mongodb::{has_other_class, with_current_uris};
 use crate::resources::{
     MONGODB_IMAGE_ANNOTATION, is_mongodb_tls_current, mongodb_claim, mongodb_network_policy,
     mongodb_secret, mongodb_service, mongodb_statefulset, mongodb_tls_secret, needs_network_policy,
-    owner_reference,
+    owner_reference, write_set_account,
 };
 
 impl Writer<'_> {
     /// Writes the objects of a managed MongoDB. If it is no longer managed, deletes them but keeps
-    /// its data and its Secrets.
+    /// its data and its Secrets. Unless it `may_restart`, its pod and its certificates stay as they are.
     pub(crate) async fn apply_mongodb(
         &mut self,
         seen: &ObservedMongodb,
         plan: &Plan,
+        may_restart: bool,
     ) -> Result<(), Error> {
         let managed = self.desired.spec.ledger.managed();
         let mut claim_result = Ok(());
@@ -45,7 +46,7 @@ impl Writer<'_> {
         // A resize may be refused forever, and must not hold up the rest.
         let result = match managed {
             Some(_) if seen.blocking.is_some() => Ok(()),
-            Some(managed) => self.run_mongodb(seen, managed, plan).await,
+            Some(managed) => self.run_mongodb(seen, managed, plan, may_restart).await,
             None => worst([
                 self.remove(seen.service.as_deref()).await,
                 self.remove(seen.statefulset.as_deref()).await,
@@ -60,6 +61,7 @@ impl Writer<'_> {
         seen: &ObservedMongodb,
         managed: &ManagedMongodb,
         plan: &Plan,
+        may_restart: bool,
     ) -> Result<(), Error> {
         let desired = self.desired;
         let claim = match seen.claim.as_deref() {
@@ -76,33 +78,35 @@ impl Writer<'_> {
             let secret = mongodb_secret(desired, &claim.uid, &random_hex()?, &random_hex()?);
             self.create_secret(secret).await?;
         }
-        let tls = self.keep_mongodb_tls(seen.tls_secret.as_deref()).await?;
+        let tls = self.keep_mongodb_tls(seen, may_restart).await?;
         let (service, set) = (seen.service.as_deref(), seen.statefulset.as_deref());
         let policy = seen.network_policy.as_deref();
-        let working = set.filter(|_| seen.has_ready_pod() && !self.is_export_denied());
-        let wanted = mongodb_statefulset(desired, managed, plan, &tls, working);
+        // A MongoDB whose first start was interrupted is ready, but has no users.
+        let working = set.filter(|_| seen.has_ready_pod() && !self.snapshot.is_export_denied);
+        let mut wanted = mongodb_statefulset(desired, managed, plan, &tls, working);
+        write_set_account(&mut wanted, set, !seen.is_pod_refused);
         let policy = if needs_network_policy(desired) {
             self.apply(policy, mongodb_network_policy(desired)).await
         } else {
             self.remove(policy).await
         };
+        let service = self.apply(service, mongodb_service(desired)).await;
+        if !may_restart {
+            return worst([policy, service]);
+        }
         let restarts = plan.volume == Some(growth::Step::RestartPod);
         let restarted = seen.pod.as_deref().filter(|_| restarts);
+        let workload = self.apply(set, wanted).await;
+        if let Some(set) = set.filter(|_| seen.is_pod_refused) {
+            self.retry_creation(set).await;
+        }
         worst([
             policy,
-            self.apply(service, mongodb_service(desired)).await,
-            self.apply(set, wanted).await,
+            service,
+            workload,
             // Some versions of Kubernetes never replace a pod that is not ready.
             self.remove(seen.stuck_pod().or(restarted)).await,
         ])
-    }
-
-    /// A MongoDB whose first start was interrupted is ready, but has no users.
-    fn is_export_denied(&self) -> bool {
-        let ordinals = self.snapshot.observed.ordinals.values();
-        ordinals
-            .filter_map(|seen| seen.node.as_ref()?.identity.as_ref())
-            .any(|identity| identity.ledger.error.contains("denied access"))
     }
 
     async fn replace_if_changed(&mut self, live: &Secret, wanted: &Secret) -> Result<(), Error> {
@@ -114,8 +118,12 @@ impl Writer<'_> {
     }
 
     /// Issues new certificates if they are due. Returns the Secret that is in place.
-    async fn keep_mongodb_tls(&mut self, live: Option<&Secret>) -> Result<Secret, Error> {
-        let Some(live) = live else {
+    async fn keep_mongodb_tls(
+        &mut self,
+        seen: &ObservedMongodb,
+        may_restart: bool,
+    ) -> Result<Secret, Error> {
+        let Some(live) = seen.tls_secret.as_deref() else {
             let secret = mongodb_tls_secret(self.desired)?;
             self.create_secret(secret.clone()).await?;
             return Ok(secret);
@@ -126,10 +134,11 @@ impl Writer<'_> {
                 .owner_references_mut()
                 .push(owner_reference(self.desired));
         }
-        let short_uri = member_uri_secret(self.desired, true);
-        let mut templates = self.snapshot.children.templates.values();
-        let needs_short_name = templates.any(|template| template.inputs.mongodb_uri == short_uri);
-        if !is_mongodb_tls_current(self.desired, live, needs_short_name, SystemTime::now()) {
+        let needs_short_name = self.snapshot.children.uses_short_mongodb_name(self.desired);
+        // The running pod would refuse clients that have the new certificates.
+        if may_restart
+            && !is_mongodb_tls_current(self.desired, live, needs_short_name, SystemTime::now())
+        {
             let new = mongodb_tls_secret(self.desired)?;
             secret.annotations_mut().extend(new.annotations().clone());
             secret.data = new.data;

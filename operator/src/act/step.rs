@@ -6,12 +6,11 @@ use raftery_plan::{Grace, Step, Workload};
 use raftery_proto::admin::{self, admin_client::AdminClient};
 use serde_json::json;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::writer::{Writer, worst};
 use crate::error::Error;
 use crate::kubernetes::LeaseDeadline;
-use crate::observe::{CHANGE_TIMEOUT, with_deadline};
+use crate::observe::{CHANGE_TIMEOUT, NodeChannel, with_deadline};
 use crate::resources::{MEMBER_ID_ANNOTATION, client_url, peer_url};
 use crate::template::Template;
 
@@ -166,7 +165,7 @@ impl Writer<'_> {
             })
     }
 
-    async fn send(&self, mut node: AdminClient<Channel>, step: &Step) -> Result<(), Status> {
+    async fn send(&self, mut node: AdminClient<NodeChannel>, step: &Step) -> Result<(), Status> {
         let desired = self.desired;
         match *step {
             Step::AssignIdentity {

@@ -112,6 +112,11 @@ impl Writer<'_> {
                 results.push(self.remove(Some(&**map)).await);
             }
         }
+        if let Some(set) = children.statefulset.as_deref()
+            && self.snapshot.working_statefulset().is_none()
+        {
+            self.retry_creation(set).await;
+        }
         worst(results)
     }
 

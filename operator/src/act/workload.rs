@@ -6,7 +6,7 @@ use raftery_plan::Workload;
 use super::apply::apply;
 use super::writer::Writer;
 use crate::error::Error;
-use crate::resources::{config_map, pdb, restore, statefulset, steering};
+use crate::resources::{config_map, pdb, restore, statefulset, steering, write_set_account};
 use crate::template::Template;
 
 impl Writer<'_> {
@@ -31,10 +31,10 @@ impl Writer<'_> {
         template: &Template,
     ) -> Result<(), Error> {
         let live = self.snapshot.children.statefulset.as_deref();
-        let seen = self.snapshot.observed.statefulset.as_ref();
         // A template from which no pod can be created is not worth keeping as it was rendered.
-        let works = seen.is_some_and(|seen| seen.create_error.is_none());
-        let mut set = self.render_statefulset(workload, template, live.filter(|_| works));
+        let working = self.snapshot.working_statefulset();
+        let mut set = self.render_statefulset(workload, template, working);
+        write_set_account(&mut set, live, working.is_some());
         if let Some(live) = live {
             let claims = &live.spec.volume_claim_templates;
             set.spec.volume_claim_templates.clone_from(claims);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use raftery_plan::ObjectVersion;
 use serde::Serialize;
@@ -18,6 +19,8 @@ use crate::template::fingerprint;
 
 /// Length of a password in bytes.
 const SECRET_BYTES: usize = 32;
+/// The minute since the Unix epoch in which a controller was last made to retry.
+const RETRIED_ANNOTATION: &str = "raftery.dev/retried-in-minute";
 
 /// For each kind and name, a version that is known to match the desired state with this
 /// fingerprint. It saves comparing them again, and patching values that the API server normalises.
@@ -33,6 +36,18 @@ pub(crate) struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    /// Makes the controller of a workload whose pods are refused try again each minute. By itself it
+    /// waits for up to 17 minutes, even if a quota has been raised since.
+    pub(super) async fn retry_creation<K: Object>(&self, live: &K) {
+        let minute = (Timestamp::now().as_second() / 60).to_string();
+        if live.annotations().get(RETRIED_ANNOTATION) != Some(&minute) {
+            let patch = json!({"metadata": {"annotations": {RETRIED_ANNOTATION: minute}}});
+            let (name, version) = (live.name_any(), version_of(live));
+            // A conflict means another change, which has the same effect.
+            self.objects.patch::<K>(&name, &version, patch).await.ok();
+        }
+    }
+
     pub(super) async fn apply<K: Object + Serialize>(
         &mut self,
         live: Option<&K>,

@@ -1,4 +1,4 @@
-//! `spec.auth` and `status.auth`: the users of a cluster.
+//! `spec.auth`: the users of a cluster.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -61,16 +61,6 @@ pub(crate) struct PasswordSecretRef {
     #[serde(default = "default_password_key")]
     #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_KEY))]
     pub(crate) key: String,
-}
-
-/// Authentication, as the leader reported it last.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub(crate) struct AuthStatus {
-    /// Whether clients must log in as a user.
-    pub(crate) enabled: bool,
-    /// The users of spec.auth that exist in the cluster.
-    pub(crate) users: Vec<String>,
 }
 
 impl AuthSpec {

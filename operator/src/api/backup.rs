@@ -1,7 +1,6 @@
-//! `spec.backup` and `status.backup`: the continuous backup of a cluster.
+//! `spec.backup`: the continuous backup of a cluster.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use kube::core::Rule;
 use schemars::JsonSchema;
@@ -110,53 +109,6 @@ pub(crate) struct Variable {
     /// Its value. $(NAME) is not expanded.
     #[schemars(length(max = 2048))]
     pub(crate) value: String,
-}
-
-/// The contents of the backup, as its pod reported them last.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct BackupStatus {
-    /// The backup that the other fields describe.
-    pub(crate) url: String,
-    /// The backup history to which changes are added. Like a PostgreSQL timeline, a history is an
-    /// unbroken sequence of one cluster's revisions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) history: Option<String>,
-    /// The newest revision in the backup.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) revision: Option<i64>,
-    /// The start of the recovery window. A point-in-time recovery can target any time from this one
-    /// to recoverableUntil.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) recoverable_from: Option<Time>,
-    /// The recovery point: the backup has all writes before this time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) recoverable_until: Option<Time>,
-    /// The time of the last test restore whose hash matched the cluster's.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) verified_at: Option<Time>,
-    /// Set while another history has writes that the cluster lacks, until you choose one of the
-    /// histories.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) fork: Option<BackupFork>,
-    /// While the cluster is stopped: the last revision that its members reported.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) stopped_at_revision: Option<i64>,
-    /// While the cluster is stopped: whether the backup has all its writes. Absent if that is unknown.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) complete: Option<bool>,
-}
-
-/// A history with writes that the cluster lacks, as after a restore of older volumes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct BackupFork {
-    /// The other history.
-    pub(crate) history: String,
-    /// Its newest revision.
-    pub(crate) revision: i64,
-    /// The revision at which the cluster's current history began.
-    pub(crate) cluster_revision: i64,
 }
 
 impl BackupSpec {

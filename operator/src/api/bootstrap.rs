@@ -1,4 +1,4 @@
-//! Where the data of a new cluster comes from, and how far its import is.
+//! Where the data of a new cluster comes from.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -73,27 +73,3 @@ impl RestoreSpec {
 /// A person imports the data. There are no settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ManualBootstrap {}
-
-/// The import of a cluster that was created with spec.bootstrap.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct ImportStatus {
-    /// Waiting: no import has begun. Running: one has begun; if it was interrupted, repeat its
-    /// command. Finished: clients are served.
-    pub(crate) phase: ImportPhase,
-    /// The revision of the snapshot; 0 until the import begins.
-    pub(crate) revision: i64,
-    /// The number of bytes imported so far, counted in the same way as for the quota.
-    pub(crate) done_bytes: i64,
-    /// The size of the snapshot's data, counted in the same way as for the quota.
-    pub(crate) total_bytes: i64,
-}
-
-/// Phase of an import.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) enum ImportPhase {
-    #[default]
-    Waiting,
-    Running,
-    Finished,
-}

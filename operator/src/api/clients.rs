@@ -1,4 +1,4 @@
-//! `spec.clientAccess` and `spec.clientService`: how clients reach the cluster.
+//! `spec.clientService`: how clients reach the cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,33 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::metadata::Labels;
 use super::patterns::{CIDR, CLIENT_URL, QUALIFIED_NAME};
-
-// The strictest way comes first.
-/// What clients need to connect.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-pub(crate) enum ClientAccess {
-    /// TLS with a client certificate.
-    #[default]
-    #[serde(rename = "MutualTLS")]
-    MutualTls,
-    /// TLS without a client certificate.
-    #[serde(rename = "TLS")]
-    Tls,
-    /// No TLS.
-    Plaintext,
-}
-
-impl ClientAccess {
-    /// Returns the scheme of the client port's URLs.
-    pub(crate) fn scheme(self) -> &'static str {
-        match self {
-            Self::MutualTls | Self::Tls => "https",
-            Self::Plaintext => "http",
-        }
-    }
-}
 
 /// The Service for clients.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -3,13 +3,14 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{CustomResource, KubeSchema};
+use raftery_status::ClientAccess;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::auth::AuthSpec;
 use super::backup::{BackupSettings, BackupSpec};
 use super::bootstrap::{BootstrapSpec, RestoreSpec};
-use super::clients::{ClientAccess, ClientService};
+use super::clients::ClientService;
 use super::defaults::DefaultSection;
 use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;

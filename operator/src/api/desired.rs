@@ -2,17 +2,20 @@
 
 use k8s_openapi::api::core::v1::{LimitRangeItem, LocalObjectReference};
 use kube::ResourceExt;
-use raftery_plan::{FailSlowVeto, Spec, quotas};
+use raftery_plan::{FailSlowVeto, SKIP_ADMISSION_ANNOTATION, Spec, quotas};
+use raftery_status::ClientAccess;
+use raftery_status::names::annotations::RESTORE;
 
 use super::auth::UserSpec;
-use super::clients::ClientAccess;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::defaults::ClusterDefaults;
 use super::disaster::AfterDisaster;
 use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
-use super::levers::{Levers, RESTORE_ANNOTATION};
+use super::levers::Levers;
+use super::metadata::Metadata;
 use super::monitoring::MonitoringDefaults;
+use super::pod_template::PodSettings;
 use super::quotas::parse_quotas;
 use super::tls::DesiredTls;
 
@@ -53,8 +56,15 @@ pub(crate) struct DesiredCluster {
     pub(crate) steering: Option<raftery_plan::Steering>,
     /// The order of the plan for new pods to erase the data from before a restore.
     pub(crate) reset: Option<raftery_plan::restore::Reset>,
+    /// The annotation `raftery.dev/abandon-restore`.
+    pub(crate) abandon_restore: Option<raftery_plan::ClusterId>,
     /// The annotation `raftery.dev/skip-queue` names the generation of this spec.
     pub(crate) skips_queue: bool,
+    /// The annotation `raftery.dev/skip-admission-check` is `true`.
+    pub(crate) skips_admission: bool,
+    /// `spec.podTemplate.spec` and `spec.inheritedMetadata` as the members have proven them. It is
+    /// `None` at first.
+    pub(crate) proven: Option<Box<(PodSettings, Option<Metadata>)>>,
     /// Describes each annotation that is ignored.
     pub(crate) warnings: Vec<String>,
     /// Describes the deprecated fields of the spec, if it has any.
@@ -141,11 +151,15 @@ impl DesiredCluster {
             recorded_defaults,
             applied_defaults,
             after_disaster: None,
-            restore_annotation: cluster.annotations().get(RESTORE_ANNOTATION).cloned(),
+            restore_annotation: cluster.annotations().get(RESTORE).cloned(),
             restore: status.and_then(|it| it.operator.planner.restore.clone()),
             reset: None,
+            abandon_restore: levers.abandon_restore,
             skips_queue: cluster.annotations().get(SKIP_QUEUE_ANNOTATION)
                 == Some(&goal.generation.to_string()),
+            skips_admission: (cluster.annotations().get(SKIP_ADMISSION_ANNOTATION))
+                .is_some_and(|it| it == "true"),
+            proven: None,
             goal,
             tls: spec.tls.parse(levers.rotate_ca)?,
             quotas: parse_quotas(&spec.quotas),
@@ -173,6 +187,17 @@ impl DesiredCluster {
         let defaults = names.map(|name| LocalObjectReference { name: name.clone() });
         let defaults = Some(defaults.collect::<Vec<_>>()).filter(|list| !list.is_empty());
         own.cloned().or(defaults)
+    }
+
+    /// Returns the pod settings for the backup and for MongoDB.
+    pub(crate) fn proven_pod(&self) -> &PodSettings {
+        (self.proven.as_ref()).map_or(&self.spec.pod_template.spec, |it| &it.0)
+    }
+
+    /// Returns the inherited metadata for the pods of the backup and of MongoDB.
+    pub(crate) fn proven_metadata(&self) -> Option<&Metadata> {
+        let proven = self.proven.as_ref();
+        proven.map_or(self.spec.inherited_metadata.as_ref(), |it| it.1.as_ref())
     }
 
     pub(crate) fn name(&self) -> &str {

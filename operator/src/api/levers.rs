@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{MemberId, RecoverRequest, TransferRequest, restore};
+use raftery_plan::{ClusterId, MemberId, RecoverRequest, TransferRequest, restore};
+use raftery_status::names::annotations::{RECOVER, REPLACE, RESTART, RESTORE, ROTATE_CA, TRANSFER};
 
-pub(super) const RESTORE_ANNOTATION: &str = "raftery.dev/restore";
 /// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
 /// copied manifest does not stop another cluster.
 pub(crate) const TAKE_OVER_ANNOTATION: &str = "raftery.dev/take-over";
@@ -20,6 +20,7 @@ pub(super) struct Levers {
     pub(super) transfer: Option<TransferRequest>,
     pub(super) recover: Option<RecoverRequest>,
     pub(super) restore: Option<restore::Request>,
+    pub(super) abandon_restore: Option<ClusterId>,
     pub(super) take_over: bool,
     pub(super) warnings: Vec<String>,
 }
@@ -32,12 +33,10 @@ impl Levers {
             warnings: Vec::new(),
         };
         Self {
-            replace: reader.read("raftery.dev/replace", "a member ID", |text| {
-                text.parse().ok()
-            }),
-            restart: reader.read_time("raftery.dev/restart"),
-            rotate_ca: reader.read_time("raftery.dev/rotate-ca"),
-            transfer: reader.read("raftery.dev/transfer", "<member ID>@<time>", |text| {
+            replace: reader.read(REPLACE, "a member ID", |text| text.parse().ok()),
+            restart: reader.read_time(RESTART),
+            rotate_ca: reader.read_time(ROTATE_CA),
+            transfer: reader.read(TRANSFER, "<member ID>@<time>", |text| {
                 let to = text.split_once('@')?.0.parse().ok()?;
                 Some(TransferRequest {
                     to,
@@ -45,7 +44,7 @@ impl Levers {
                 })
             }),
             // More may follow a second @, so that a person can repeat a request that was declined.
-            recover: reader.read("raftery.dev/recover", "<member ID>@<lineage>", |text| {
+            recover: reader.read(RECOVER, "<member ID>@<lineage>", |text| {
                 let mut parts = text.split('@');
                 Some(RecoverRequest {
                     member: parts.next()?.parse().ok()?,
@@ -54,6 +53,11 @@ impl Levers {
                 })
             }),
             restore: reader.read_restore(),
+            abandon_restore: reader.read(
+                restore::ABANDON_RESTORE_ANNOTATION,
+                "a cluster ID",
+                |text| text.parse().ok(),
+            ),
             take_over: reader
                 .read(
                     TAKE_OVER_ANNOTATION,
@@ -79,7 +83,7 @@ impl Reader<'_> {
     }
 
     fn read_restore(&mut self) -> Option<restore::Request> {
-        let key = RESTORE_ANNOTATION;
+        let key = RESTORE;
         let request = self.annotations.get(key)?.parse();
         let warn = |why| {
             self.warnings

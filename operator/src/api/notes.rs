@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::defaults::ClusterDefaults;
+use super::metadata::Metadata;
 
 /// What the operator must remember about a cluster across its own restarts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,6 +21,9 @@ pub(crate) struct OperatorNotes {
     /// What the nodes run if the spec names no version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) release: Option<Release>,
+    /// The last `spec.inheritedMetadata` that has reached all members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) inherited_metadata: Option<Metadata>,
     /// The last image with which a managed MongoDB was ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mongodb_image: Option<String>,

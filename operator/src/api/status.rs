@@ -2,22 +2,17 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use raftery_plan::Notes;
+use raftery_status::{
+    AlarmStatus, AuthStatus, BackupStatus, ClientAccess, ClusterVersionStatus, Handled,
+    ImportStatus, MemberStatus, RecoveryStatus, RestoreStatus, RolloutStatus, StorageStatus,
+    SwapStatus, lenient,
+};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use super::ClientAccess;
-use super::auth::AuthStatus;
-use super::backup::BackupStatus;
-use super::bootstrap::ImportStatus;
 use super::defaults::ClusterDefaults;
-use super::lenient;
-use super::member::{MemberStatus, SwapStatus};
 use super::notes::OperatorNotes;
 use super::quotas::QuotasStatus;
-use super::recovery::RecoveryStatus;
-use super::restore::RestoreStatus;
-use super::rollout::RolloutStatus;
-use super::upgrade::ClusterVersionStatus;
 
 /// Observed state of the cluster, and what the operator does next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -101,7 +96,7 @@ pub(crate) struct RaftClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) swap: Option<SwapStatus>,
     /// Members, ordered by ordinal.
-    #[serde(default, deserialize_with = "lenient::items")]
+    #[serde(default, deserialize_with = "known_members")]
     pub(crate) members: Vec<MemberStatus>,
     /// How clients connect to all running members. Absent while the members differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -119,7 +114,7 @@ pub(crate) struct RaftClusterStatus {
     /// Active alarms. The condition Writable tells whether they refuse writes.
     #[serde(
         default,
-        deserialize_with = "lenient::items",
+        deserialize_with = "known_alarms",
         skip_serializing_if = "Vec::is_empty"
     )]
     pub(crate) alarms: Vec<AlarmStatus>,
@@ -186,60 +181,19 @@ impl RaftClusterStatus {
     }
 }
 
-/// The last values of the annotations that the operator has handled.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Handled {
-    /// raftery.dev/recover, once the member has continued or the request was declined.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) recover: Option<String>,
-    /// raftery.dev/replace, once this member is removed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) replace: Option<String>,
-    /// raftery.dev/restart, once all members have restarted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) restart: Option<String>,
-    /// raftery.dev/restore, as soon as the conditions take it into account.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) restore: Option<String>,
-    /// raftery.dev/rotate-ca, once the rotation has started.
-    #[serde(default, rename = "rotateCA", skip_serializing_if = "Option::is_none")]
-    pub(crate) rotate_ca: Option<String>,
-    /// raftery.dev/transfer, once the transfer was tried or declined.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) transfer: Option<String>,
+/// Leaves out the members that the CRD of this version would refuse when they are written back.
+fn known_members<'de, D: Deserializer<'de>>(list: D) -> Result<Vec<MemberStatus>, D::Error> {
+    let mut members: Vec<MemberStatus> = lenient::items(list)?;
+    members.retain(|it| {
+        it.phase.known().is_some()
+            && (it.role.known().is_some() || it.role.is_absent())
+            && (it.shedding.as_ref()).is_none_or(|it| it.reason.known().is_some())
+    });
+    Ok(members)
 }
 
-/// Size of the data, and the room for it. The figures are refreshed about every 30 seconds.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct StorageStatus {
-    /// The database size on the leader, including old revisions.
-    pub(crate) data_bytes: i64,
-    /// The limit for dataBytes.
-    pub(crate) quota_bytes: i64,
-    /// Free space on the fullest volume of a member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) disk_free_bytes: Option<i64>,
-    /// The revision to which the history was last compacted because the quota was nearly reached.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) compacted_for_quota: Option<i64>,
-}
-
-/// An alarm, as `etcdctl alarm list` shows it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct AlarmStatus {
-    /// NOSPACE: the quota is reached, or volumes are full. CORRUPT: members have different data.
-    #[serde(rename = "type")]
-    pub(crate) type_: AlarmType,
-    /// Pod of the member that lacks space, or whose data differs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) member: Option<String>,
-}
-
-/// Type of an alarm.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "UPPERCASE")]
-pub(crate) enum AlarmType {
-    Nospace,
-    Corrupt,
+fn known_alarms<'de, D: Deserializer<'de>>(list: D) -> Result<Vec<AlarmStatus>, D::Error> {
+    let mut alarms: Vec<AlarmStatus> = lenient::items(list)?;
+    alarms.retain(|it| it.type_.known().is_some());
+    Ok(alarms)
 }

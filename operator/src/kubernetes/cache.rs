@@ -8,7 +8,7 @@ use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, Stream, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, Service,
+    Affinity, ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, Service,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -247,6 +247,15 @@ fn edited_cluster(
 fn trim_pod(pod: &mut Pod) {
     pod.spec = pod.spec.take().map(|spec| PodSpec {
         node_name: spec.node_name,
+        hostname: spec.hostname,
+        subdomain: spec.subdomain,
+        // Admission may have added to the rules that select Kubernetes nodes.
+        tolerations: spec.tolerations,
+        node_selector: spec.node_selector,
+        affinity: spec.affinity.map(|it| Affinity {
+            node_affinity: it.node_affinity,
+            ..Affinity::default()
+        }),
         // The arguments tell whether a restore has fenced the pod.
         containers: Vec::from_iter(spec.containers.into_iter().map(|it| Container {
             args: it.args,

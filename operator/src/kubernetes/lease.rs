@@ -11,20 +11,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
+use raftery_status::names::annotations::WATCHED_NAMESPACES;
 use tracing::warn;
 
 use crate::error::{Error, format_error_chain};
 
 /// How often a replica renews the Lease, or looks whether it is free.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Annotation of the Lease with the namespaces that its holder watches. Empty means all.
-const NAMESPACES_ANNOTATION: &str = "raftery.dev/watched-namespaces";
 
 /// Returns whether the last holder of a Lease watches a namespace.
 pub(crate) fn holder_watches(lease: &Lease, namespace: &str) -> bool {
     lease
         .annotations()
-        .get(NAMESPACES_ANNOTATION)
+        .get(WATCHED_NAMESPACES)
         .is_none_or(|list| {
             list.split(',').all(str::is_empty) || list.split(',').any(|name| name == namespace)
         })
@@ -131,7 +130,7 @@ impl Election {
         spec.lease_duration_seconds = self.duration.as_secs().try_into().ok();
         lease
             .annotations_mut()
-            .insert(NAMESPACES_ANNOTATION.to_owned(), self.namespaces.clone());
+            .insert(WATCHED_NAMESPACES.to_owned(), self.namespaces.clone());
         let params = PostParams::default();
         if lease.metadata.name.is_some() {
             self.api.replace(&self.name, &params, &lease).await?;

@@ -127,12 +127,19 @@ impl<'a> Objects<'a> {
     }
 
     pub(crate) async fn create<K: Object>(self, object: Value) -> Result<ObjectVersion, Error> {
+        Ok(version_in(&self.create_and_read::<K>(object).await?))
+    }
+
+    /// Returns the object as admission has changed it.
+    pub(crate) async fn create_and_read<K: Object>(self, object: Value) -> Result<Value, Error> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let request = self
             .request::<K>()
             .create(&self.post_params(), object.to_string().into());
-        let created = self.send(describe::<K>("create", name), request).await?;
-        Ok(version_in(&created))
+        let what = describe::<K>("create", name);
+        // The tree is much larger than its text, and many requests may wait at once.
+        drop(object);
+        self.send(what, request).await
     }
 
     /// Sends a JSON merge patch.
@@ -190,6 +197,7 @@ impl<'a> Objects<'a> {
             &self.post_params(),
             object.to_string().into(),
         );
+        drop(object);
         self.change(describe::<K>("write the status of", name), request)
             .await
     }

@@ -24,8 +24,8 @@ use crate::api::{BackupJob, DesiredCluster};
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
 use crate::resources::{
-    BACKUP_CONTAINER, BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP, backup_name,
-    backup_secrets,
+    BACKUP_CONTAINER, BACKUP_PORT, BACKUP_URL_ANNOTATION, COMPONENT_BACKUP,
+    ORDER_RESTARTS_ANNOTATION, backup_name, backup_secrets,
 };
 
 /// A new pod may wait this long for a machine, a volume or its port before that counts as a fault.
@@ -44,6 +44,7 @@ pub(crate) struct ObservedBackup {
     pub(crate) has_foreign_policy: bool,
     /// The newest pod of the Deployment.
     pub(crate) pod: Option<BackupPod>,
+    pub(crate) pod_object: Option<Arc<Pod>>,
     /// Those of the Secrets in the spec that exist, by name.
     pub(crate) secrets: BTreeMap<String, Arc<Secret>>,
 }
@@ -103,6 +104,7 @@ impl ObservedBackup {
             && let Some(pod) = newest_pod(cache, desired, &name)
         {
             seen.pod = Some(observe_pod(objects, silence, &pod).await);
+            seen.pod_object = Some(pod);
         }
         Ok(seen)
     }
@@ -124,6 +126,12 @@ impl ObservedBackup {
     pub(crate) fn working_deployment(&self) -> Option<&Deployment> {
         let fails = matches!(self.pod.as_ref()?.state, BackupPodState::Failing(_));
         self.deployment.as_ref().filter(|_| !fails)
+    }
+
+    /// Returns how often the container had restarted when the pod got an order as an annotation.
+    pub(crate) fn restarts_before_order(&self) -> Option<u32> {
+        let annotations = self.pod_object.as_ref()?.annotations();
+        annotations.get(ORDER_RESTARTS_ANNOTATION)?.parse().ok()
     }
 
     /// Returns the report of a pod that writes to this URL.

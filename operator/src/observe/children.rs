@@ -15,6 +15,7 @@ use super::claims::{grown_bytes, member_of};
 use crate::api::DesiredCluster;
 use crate::error::Error;
 use crate::kubernetes::{Cache, Object, Objects};
+use crate::resources::mongodb::member_uri_secret;
 use crate::resources::statefulset::claim_template;
 use crate::resources::{
     COMPONENT_NODE, DATA_VOLUME, LABEL_CLUSTER, LABEL_HAS_DATA, TEMPLATE_HASH_ANNOTATION,
@@ -54,6 +55,12 @@ pub(crate) struct Children {
 }
 
 impl Children {
+    /// Returns whether a template reaches the managed MongoDB by its name without a namespace.
+    pub(crate) fn uses_short_mongodb_name(&self, desired: &DesiredCluster) -> bool {
+        let short_uri = member_uri_secret(desired, true);
+        (self.templates.values()).any(|template| template.inputs.mongodb_uri == short_uri)
+    }
+
     pub(super) async fn read(
         objects: Objects<'_>,
         cache: &Cache,

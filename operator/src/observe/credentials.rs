@@ -267,9 +267,9 @@ fn outdated(desired: &DesiredCluster) -> Blocker {
     let name = ca_secret_name(desired.name());
     Blocker::SecretIncomplete(format!(
         "Secret {name} does not match Secret {}. Delete the one that was restored from a backup, \
-         probably with `kubectl delete secret {name} -n {}`; the operator replaces it",
+         probably with {}; the operator replaces it",
         admin_secret_name(desired.name()),
-        desired.namespace()
+        desired.goal.kubectl(&format!("delete secret {name}"))
     ))
 }
 
@@ -277,7 +277,7 @@ fn damaged(desired: &DesiredCluster, error: &raftery_tls::Error) -> Blocker {
     let name = ca_secret_name(desired.name());
     Blocker::SecretIncomplete(format!(
         "Secret {name} is damaged: {error}. To let the operator move the cluster to new \
-         CAs, run `kubectl delete secret {name} -n {}`",
-        desired.namespace()
+         CAs, run {}",
+        desired.goal.kubectl(&format!("delete secret {name}"))
     ))
 }

@@ -17,6 +17,7 @@ use raftery_plan::mongodb::stranded::Placement;
 
 use super::blocking_object::{BlockingObject, Owner};
 use super::claims::{observed_claim, volume_of};
+use super::events::why_not_created;
 use super::pod::has_condition;
 use super::secrets::{Secrets, text_of};
 use crate::api::DesiredCluster;
@@ -38,6 +39,8 @@ pub(crate) struct ObservedMongodb {
     pub(crate) statefulset: Option<Arc<StatefulSet>>,
     /// The pod of that StatefulSet.
     pub(crate) pod: Option<Arc<Pod>>,
+    /// Kubernetes refuses to create that pod.
+    pub(crate) is_pod_refused: bool,
     /// Only read while that pod is not ready.
     pub(crate) placement: Option<Placement>,
     pub(crate) network_policy: Option<Arc<NetworkPolicy>>,
@@ -49,6 +52,8 @@ pub(crate) struct ObservedMongodb {
     pub(crate) has_secret: bool,
     /// The Secret contains the key with the connection string.
     pub(crate) has_uri: bool,
+    /// The size of a nearly full file system. Members before 0.12.0 report it only in a text.
+    pub(crate) full_volume_mib: Option<u64>,
 }
 
 impl ObservedMongodb {
@@ -109,6 +114,11 @@ impl ObservedMongodb {
             let mut owners = pod.owner_references().iter();
             owners.any(|owner| Some(&owner.uid) == set_uid.as_ref())
         });
+        if let (None, Some(set)) = (&seen.pod, &seen.statefulset)
+            && set.spec.replicas != Some(0)
+        {
+            seen.is_pod_refused = why_not_created(objects, set).await.is_some();
+        }
         if let Some(pod) = seen.pod.as_ref().filter(|pod| !has_condition(pod, "Ready"))
             && let Some(volume) = seen.claim.as_deref().and_then(volume_of)
         {

@@ -13,10 +13,10 @@ use raftery_proto::admin::{self, admin_client::AdminClient};
 use raftery_tls::{Source, Tls};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::debug;
 
+use super::node_channel::NodeChannel;
 use super::pod::{ip_of, observed_pod};
 use crate::api::DesiredCluster;
 use crate::authorities::Generations;
@@ -34,8 +34,6 @@ const SILENT_STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 const SILENCE_REMEMBERED: Duration = Duration::from_secs(4);
 /// The same while its kubelet does not find it ready either.
 const UNREADY_SILENCE_REMEMBERED: Duration = Duration::from_secs(10);
-/// It must exceed `FIRST_STATUS_TIMEOUT`. Otherwise a frozen node would seem to fail the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a request that changes the cluster. A node answers after the change is committed.
 /// It answers a leadership transfer after the new leader is elected.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,8 +51,7 @@ pub(crate) struct NodeClient {
 
 struct Connection {
     pod_uid: Option<String>,
-    address: SocketAddr,
-    channel: Channel,
+    channel: NodeChannel,
 }
 
 /// Why a node gave no status.
@@ -121,7 +118,7 @@ impl NodeClient {
         &self,
         pod: &Pod,
         limit: Duration,
-        requests: impl FnOnce(AdminClient<Channel>) -> F,
+        requests: impl FnOnce(AdminClient<NodeChannel>) -> F,
     ) -> Result<T, Status> {
         let node = AdminClient::new(self.channel(pod)?);
         let result = timeout(limit, requests(node))
@@ -172,7 +169,7 @@ impl NodeClient {
         }
     }
 
-    fn channel(&self, pod: &Pod) -> Result<Channel, Status> {
+    fn channel(&self, pod: &Pod) -> Result<NodeChannel, Status> {
         let address =
             admin_address(pod).ok_or_else(|| Status::unavailable("the pod has no IP address"))?;
         let tls = self
@@ -181,21 +178,15 @@ impl NodeClient {
             .ok_or_else(|| Status::unauthenticated("the cluster has no CA"))?;
         let (name, mut connections) = (pod.name_any(), lock(&self.connections));
         if let Some(known) = connections.get(&name)
-            && (&known.pod_uid, known.address) == (&pod.metadata.uid, address)
+            && (&known.pod_uid, known.channel.address) == (&pod.metadata.uid, address)
         {
             return Ok(known.channel.clone());
         }
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .map_err(|error| Status::unavailable(format_error_chain(&error)))?;
-        let channel = tls.channel(
-            endpoint.connect_timeout(CONNECT_TIMEOUT),
-            Some(&self.server_name),
-        );
+        let channel = NodeChannel::new(address, tls.clone(), self.server_name.clone());
         connections.insert(
             name,
             Connection {
                 pod_uid: pod.uid(),
-                address,
                 channel: channel.clone(),
             },
         );

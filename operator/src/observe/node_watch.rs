@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::node_labels::LabelPool;
 use super::topology::{NodeTraits, Nodes};
 use crate::error::format_error_chain;
 
@@ -27,7 +28,8 @@ pub(super) async fn watch_nodes(client: &Client) -> watch::Receiver<Nodes> {
     let api = Api::all(client.clone());
     tokio::spawn(async move {
         let keep_following = async {
-            while let Err(error) = follow(api.clone(), &sender).await {
+            let mut pool = LabelPool::default();
+            while let Err(error) = follow(api.clone(), &sender, &mut pool).await {
                 warn!(error = format_error_chain(&error), "cannot watch the Nodes");
                 sleep(RETRY_INTERVAL).await;
             }
@@ -41,17 +43,31 @@ pub(super) async fn watch_nodes(client: &Client) -> watch::Receiver<Nodes> {
     receiver
 }
 
-async fn follow(api: Api<Node>, nodes: &watch::Sender<Nodes>) -> watcher::Result<()> {
+async fn follow(
+    api: Api<Node>,
+    nodes: &watch::Sender<Nodes>,
+    pool: &mut LabelPool,
+) -> watcher::Result<()> {
     let config = watcher::Config::default().page_size(LIST_PAGE_SIZE);
     let mut events = pin!(watcher::watcher(api, config));
     let mut listed = BTreeMap::new();
     while let Some(event) = events.try_next().await? {
         match event {
             Event::Init => listed.clear(),
-            Event::InitApply(node) => drop(listed.insert(node.name_any(), NodeTraits::of(&node))),
+            Event::InitApply(node) => {
+                let (name, traits) = (node.name_any(), NodeTraits::sharing(&node, pool));
+                // The previous list stays in use until this one is complete, so both share memory.
+                let known = nodes
+                    .borrow()
+                    .get(&name)
+                    .filter(|it| **it == traits)
+                    .cloned();
+                listed.insert(name, known.unwrap_or(traits));
+            }
             Event::InitDone => drop(nodes.send_replace(std::mem::take(&mut listed))),
             Event::Apply(node) => {
-                nodes.send_modify(|all| drop(all.insert(node.name_any(), NodeTraits::of(&node))));
+                let traits = NodeTraits::sharing(&node, pool);
+                nodes.send_modify(|all| drop(all.insert(node.name_any(), traits)));
             }
             Event::Delete(node) => nodes.send_modify(|all| drop(all.remove(&node.name_any()))),
         }

@@ -45,6 +45,8 @@ pub(crate) struct OldCluster {
     pub(crate) node_image: Option<String>,
     pub(crate) mongodb_image: Option<String>,
     pub(crate) ready_pods: i32,
+    /// The ready pods of the members and of MongoDB.
+    pub(crate) working: Vec<Pod>,
 }
 
 impl Origin {
@@ -105,6 +107,7 @@ impl OldCluster {
                 });
             }
         }
+        old.add_working(pods, name);
         for (ordinal, claim) in claims {
             if old.admit(&owner, Some(&claim)) {
                 let uid = claim.uid().unwrap_or_default();
@@ -147,6 +150,10 @@ impl OldCluster {
             // The members go last, so that their outage does not include this step.
             self.observed.statefulsets.insert(0, identify(&set));
         }
+        if self.mongodb_image.is_some() {
+            let labels = old_selector_labels(desired.name(), COMPONENT_MONGODB);
+            self.add_working(objects.list::<Pod>(&labels).await?, &name);
+        }
         self.admit(&owner, objects.get::<Service>(&name).await?.as_ref());
         if let Some(claim) = objects.get::<PersistentVolumeClaim>(&name).await?
             && self.admit(&owner, Some(&claim))
@@ -157,6 +164,11 @@ impl OldCluster {
         }
         self.blocking = blocking;
         Ok(())
+    }
+
+    fn add_working(&mut self, pods: Vec<Pod>, set: &str) {
+        let works = |pod: &Pod| is_of_statefulset(pod, set) && has_condition(pod, "Ready");
+        self.working.extend(pods.into_iter().filter(works));
     }
 
     /// Returns whether an object exists and belongs to the cluster. Notes what it still needs.

@@ -4,19 +4,21 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
+use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client};
 use tokio::sync::{Mutex, OnceCell, watch};
 use tracing::warn;
 
 use super::claims::volume_of;
-use super::machine::is_bound_to_cordoned;
+use super::machine::{is_bound_to_cordoned, read_volume};
 use super::node_watch::watch_nodes;
 use super::pod::node_name;
 use super::snapshot::Snapshot;
 use super::topology::{self, Nodes};
-use crate::api::DesiredCluster;
+use crate::api::{DesiredCluster, PodSettings};
 use crate::error::{Error, format_error_chain};
+use crate::kubernetes::Objects;
 
 const CLASS_AGE_MAX: Duration = Duration::from_secs(30);
 
@@ -41,27 +43,45 @@ impl Platform {
         topology::nodes_to_leave(&nodes, &desired.spec.pod_template.spec)
     }
 
-    /// Adds where the pods run, and where another one could.
-    pub(crate) async fn find_places(
-        &self,
-        client: &Client,
-        desired: &DesiredCluster,
-        snapshot: &mut Snapshot,
-    ) {
-        let (nodes, pod) = (
-            self.nodes(client).await.borrow(),
-            &desired.spec.pod_template.spec,
-        );
+    /// Adds where the pods run, and where another one with [`Snapshot::placement`] could.
+    pub(crate) async fn find_places(&self, client: &Client, snapshot: &mut Snapshot) {
+        let (nodes, pod) = (self.nodes(client).await.borrow(), &*snapshot.placement);
         snapshot.observed.schedulable = topology::schedulable(&nodes, pod);
         for (ordinal, seen) in &mut snapshot.observed.ordinals {
             let name = (snapshot.children.pods.get(ordinal)).and_then(|it| node_name(it));
-            seen.is_barred =
-                name.is_some_and(|name| nodes.get(name).is_some_and(|it| !it.admits(name, pod)));
             seen.place = name.and_then(|name| topology::place_of(&nodes, name, pod));
         }
     }
 
-    async fn nodes(&self, client: &Client) -> &watch::Receiver<Nodes> {
+    /// Returns false if the node of a running pod would not take a pod with these rules, and no other
+    /// node that would is known to reach the volumes of `successor`.
+    pub(crate) async fn has_node(
+        &self,
+        client: &Client,
+        objects: Objects<'_>,
+        running: &Pod,
+        successor: &Pod,
+        pod: &PodSettings,
+    ) -> bool {
+        let nodes = self.nodes(client).await;
+        let stays = |name: &str| {
+            nodes
+                .borrow()
+                .get(name)
+                .is_none_or(|it| it.takes(name, pod))
+        };
+        if node_name(running).is_none_or(stays) {
+            return true;
+        }
+        let Ok(selectors) = volume_selectors(objects, successor).await else {
+            return false;
+        };
+        nodes.borrow().iter().any(|(name, node)| {
+            node.takes(name, pod) && selectors.iter().all(|it| node.matches(name, it))
+        })
+    }
+
+    pub(super) async fn nodes(&self, client: &Client) -> &watch::Receiver<Nodes> {
         self.nodes.get_or_init(|| watch_nodes(client)).await
     }
 
@@ -97,6 +117,24 @@ impl Platform {
         known.insert(name.to_owned(), (Instant::now(), is_fixed));
         is_fixed
     }
+}
+
+/// Returns the required node affinity of each PersistentVolume of a pod.
+async fn volume_selectors(objects: Objects<'_>, pod: &Pod) -> Result<Vec<NodeSelector>, Error> {
+    let mut selectors = Vec::new();
+    let volumes = pod.spec.as_ref().and_then(|it| it.volumes.as_deref());
+    for volume in volumes.unwrap_or_default() {
+        if let Some(source) = &volume.persistent_volume_claim
+            && let Some(claim) = objects
+                .get::<PersistentVolumeClaim>(&source.claim_name)
+                .await?
+            && let Some(name) = volume_of(&claim)
+        {
+            let volume = read_volume(objects.client, name).await?;
+            selectors.extend(volume.and_then(|it| it.spec?.node_affinity?.required));
+        }
+    }
+    Ok(selectors)
 }
 
 impl Snapshot {

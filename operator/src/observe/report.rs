@@ -182,9 +182,32 @@ fn member_from_wire(member: admin::Member) -> Option<Member> {
     })
 }
 
+/// Members before 0.12.0 report this only in the text of the error.
+pub(super) fn is_export_denied(ledger: &admin::LedgerStatus) -> bool {
+    (ledger.is_denied).unwrap_or_else(|| ledger.error.contains("denied access"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_older_members_report_a_denial_by_its_text() {
+        let old = "MongoDB at db:27017 denied access: Authentication failed";
+        for (is_denied, error, expected) in [
+            (Some(true), "other words", true),
+            (Some(false), old, false),
+            (None, old, true),
+            (None, "cannot reach MongoDB", false),
+        ] {
+            let ledger = admin::LedgerStatus {
+                is_denied,
+                error: error.to_owned(),
+                ..Default::default()
+            };
+            assert_eq!(is_export_denied(&ledger), expected, "{ledger:?}");
+        }
+    }
 
     #[test]
     fn a_blank_node_only_reports_its_disk() {

@@ -1,7 +1,7 @@
 //! Remembers Secrets for a while, because the operator has no right to watch them.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Secret;
@@ -17,6 +17,8 @@ use crate::resources::{CA_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
 pub(crate) struct Secrets {
     /// By name, each with the time at which it was read.
     known: HashMap<String, (Instant, Option<Arc<Secret>>)>,
+    /// Those that may still be in use elsewhere, even if they are forgotten here.
+    shared: Vec<Weak<Secret>>,
     /// How many were read from the API server.
     pub(crate) reads: u64,
 }
@@ -30,11 +32,22 @@ impl Secrets {
         if let Some((_, secret)) = self.known.get(name) {
             return Ok(secret.clone());
         }
-        let secret = objects.get(name).await?.map(Arc::new);
+        let secret = objects.get(name).await?.map(|it| self.share(it));
         self.reads += 1;
         self.known
             .insert(name.to_owned(), (Instant::now(), secret.clone()));
         Ok(secret)
+    }
+
+    /// Avoids a second copy of a Secret that was read again and has not changed.
+    fn share(&mut self, secret: Secret) -> Arc<Secret> {
+        self.shared.retain(|it| it.strong_count() > 0);
+        let known = (self.shared.iter().filter_map(Weak::upgrade)).find(|it| **it == secret);
+        known.unwrap_or_else(|| {
+            let secret = Arc::new(secret);
+            self.shared.push(Arc::downgrade(&secret));
+            secret
+        })
     }
 
     /// Describes what is missing, unless the Secret exists and has all of these keys.
@@ -100,4 +113,18 @@ pub(super) fn text_of<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
         .ok()?
         .trim();
     (!text.is_empty()).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unchanged_secret_is_shared() {
+        let (mut secrets, mut secret) = (Secrets::default(), Secret::default());
+        let first = secrets.share(secret.clone());
+        assert!(Arc::ptr_eq(&first, &secrets.share(secret.clone())));
+        secret.immutable = Some(true);
+        assert_eq!(*secrets.share(secret.clone()), secret);
+    }
 }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::certificates::{self, Contact};
 use raftery_plan::{
-    ClusterView, Container, Notes, Observed, Ordinal, Plan, StatefulSet, WaitingFor, format_bytes,
-    quotas,
+    Admission, ClusterView, Container, Notes, Observed, Ordinal, Plan, StatefulSet, WaitingFor,
+    format_bytes, quotas,
 };
 use raftery_proto::admin::TlsStatus;
 use raftery_proto::upgrade::Versions;
@@ -21,9 +22,10 @@ use super::credentials::Credentials;
 use super::node_client::NoStatus;
 use super::pod::{node_name, observed_pod};
 use super::{events, machine, report};
-use crate::api::{ClientAccess, DesiredCluster};
+use crate::api::{ClientAccess, DesiredCluster, PodSettings};
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
+use crate::resources::restore::attempt_of;
 use crate::resources::{fence_of, peer_url};
 
 /// The state of a cluster.
@@ -31,6 +33,10 @@ use crate::resources::{fence_of, peer_url};
 pub(crate) struct Snapshot {
     /// What the planner sees.
     pub(crate) observed: Observed,
+    /// What Kubernetes would do with a new pod of a member.
+    pub(crate) admission: Admission,
+    /// The scheduling rules of a member's pod with the template of the spec, after admission.
+    pub(crate) placement: Box<PodSettings>,
     pub(crate) children: Children,
     pub(crate) credentials: Arc<Credentials>,
     /// What the nodes report about their ports, by ordinal.
@@ -39,6 +45,10 @@ pub(crate) struct Snapshot {
     pub(crate) quotas: BTreeMap<u32, quotas::Report>,
     /// The cluster version that each member reports, by ordinal.
     pub(crate) versions: BTreeMap<u32, Versions>,
+    /// MongoDB refuses the user of the leader's export.
+    pub(crate) is_export_denied: bool,
+    /// The size of MongoDB's file system, if the leader finds it nearly full.
+    pub(crate) full_volume_mib: Option<u64>,
 }
 
 /// The parts of a node's answer that the planner does not see.
@@ -47,6 +57,8 @@ struct Details {
     tls: Option<TlsStatus>,
     quotas: Option<quotas::Report>,
     versions: Option<Versions>,
+    is_export_denied: bool,
+    full_volume_mib: Option<u64>,
 }
 
 impl Snapshot {
@@ -63,11 +75,10 @@ impl Snapshot {
             ..Self::default()
         };
         snapshot.observed.blocker = snapshot.credentials.blocker.clone();
-        snapshot.observed.fence = snapshot
-            .children
-            .client_service
-            .as_deref()
-            .and_then(fence_of);
+        let service = snapshot.children.client_service.as_deref();
+        snapshot.observed.fence = service.and_then(fence_of);
+        snapshot.admission.attempt = service.and_then(attempt_of);
+        snapshot.admission.abandon = desired.abandon_restore;
         snapshot.observed.templates = snapshot.children.templates.keys().cloned().collect();
         snapshot.observed.images = (snapshot.children.templates.iter())
             .map(|(hash, template)| (hash.clone(), template.inputs.image.clone()))
@@ -105,6 +116,17 @@ impl Snapshot {
             }
         }
         Ok(())
+    }
+
+    /// Returns the StatefulSet unless Kubernetes refuses its pods.
+    pub(crate) fn working_statefulset(&self) -> Option<&apps::StatefulSet> {
+        let seen = self.observed.statefulset.as_ref()?;
+        (self.children.statefulset.as_deref()).filter(|_| seen.create_error.is_none())
+    }
+
+    pub(crate) fn plan(&self, desired: &DesiredCluster, notes: Notes, now: Timestamp) -> Plan {
+        let (observed, admission) = (&self.observed, &self.admission);
+        raftery_plan::plan_with_admission(&desired.goal, observed, admission, notes, now)
     }
 
     pub(crate) fn view<'a>(
@@ -235,6 +257,8 @@ impl Snapshot {
         .await?;
         for (ordinal, (seen, details)) in ordinals.into_iter().zip(seen) {
             self.observed.ordinals.insert(ordinal, seen);
+            self.is_export_denied |= details.is_export_denied;
+            self.full_volume_mib = self.full_volume_mib.max(details.full_volume_mib);
             self.tls.extend(details.tls.map(|it| (ordinal, it)));
             self.quotas.extend(details.quotas.map(|it| (ordinal, it)));
             self.versions
@@ -262,6 +286,8 @@ impl Snapshot {
         match self.credentials.node_client.status(object).await {
             Ok(mut answer) => {
                 details.tls = answer.tls.take();
+                details.is_export_denied = answer.ledger.iter().any(report::is_export_denied);
+                details.full_volume_mib = answer.ledger.as_ref().and_then(|it| it.full_volume_mib);
                 // Members before 0.12.0 report only the number.
                 details.versions = (answer.cluster_version > 0).then(|| Versions {
                     cluster_version: answer.cluster_version,

@@ -8,6 +8,7 @@ use tracing::warn;
 
 use super::claims::{observed_expansion, volume_of};
 use super::events::last_message;
+use super::platform::Platform;
 use super::resource_quotas::{Turns, read_limits};
 use super::snapshot::Snapshot;
 use super::volume_pools::{NO_PROVISIONER, Pools, Volumes, read_class};
@@ -37,6 +38,7 @@ impl SupplyReader {
         &self,
         (objects, direct): (Objects<'_>, &Client),
         cache: &Cache,
+        platform: &Platform,
         desired: &DesiredCluster,
         notes: &Notes,
         snapshot: &mut Snapshot,
@@ -66,7 +68,8 @@ impl SupplyReader {
                 .class
                 .as_deref()
                 .unwrap_or_default();
-            let volumes = self.pools.read(direct, class, age_max).await;
+            let nodes = platform.nodes(direct).await;
+            let volumes = self.pools.read(direct, nodes, class, age_max).await;
             // A class that does not exist rarely has volumes.
             let volumes = volumes.or_else(|| (!has_class).then(Volumes::default));
             snapshot.observed.supply.pool = volumes.map(|it| snapshot.pool(has_class, it));

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, Taint};
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Taint,
+};
 use kube::ResourceExt;
 use raftery_plan::Place;
 
+use super::node_labels::{LabelPool, Labels};
 use crate::api::PodSettings;
 use crate::resources::ZONE_LABEL;
 
@@ -25,8 +28,9 @@ const PLACES_PER_ZONE_MAX: usize = 10;
 pub(super) type Nodes = BTreeMap<String, NodeTraits>;
 
 /// The parts of a Node that decide which pods it takes.
+#[derive(Clone, PartialEq)]
 pub(super) struct NodeTraits {
-    labels: BTreeMap<String, String>,
+    labels: Labels,
     /// Those that keep pods away. Kubernetes also taints nodes that are not ready.
     taints: Vec<Taint>,
     is_deleted: bool,
@@ -34,6 +38,11 @@ pub(super) struct NodeTraits {
 
 impl NodeTraits {
     pub(super) fn of(node: &Node) -> Self {
+        Self::sharing(node, &mut LabelPool::default())
+    }
+
+    /// Shares each label with the other nodes of the `pool` that have it.
+    pub(super) fn sharing(node: &Node, pool: &mut LabelPool) -> Self {
         let spec = node.spec.clone().unwrap_or_default();
         let mut taints = spec.taints.unwrap_or_default();
         taints.retain(|it| it.effect != "PreferNoSchedule");
@@ -43,7 +52,7 @@ impl NodeTraits {
             ..Taint::default()
         }));
         Self {
-            labels: node.labels().clone(),
+            labels: pool.share(node.labels()),
             taints,
             is_deleted: node.metadata.deletion_timestamp.is_some(),
         }
@@ -57,8 +66,15 @@ impl NodeTraits {
         (self.taints.iter()).filter(|it| DRAIN_TAINTS.contains(&&*it.key))
     }
 
-    /// Ignores drains, and what only the scheduler can judge: resources, volumes and other pods.
-    pub(super) fn admits(&self, name: &str, pod: &PodSettings) -> bool {
+    /// Ignores what only the scheduler can judge: resources, volumes and other pods.
+    pub(super) fn takes(&self, name: &str, pod: &PodSettings) -> bool {
+        !self.is_draining()
+            && self.taints.iter().all(|it| tolerates(pod, it))
+            && self.is_selected(name, pod)
+    }
+
+    /// Evaluates the node selector and the required node affinity of a pod.
+    pub(super) fn is_selected(&self, name: &str, pod: &PodSettings) -> bool {
         let affinity = pod
             .affinity
             .as_ref()
@@ -67,15 +83,18 @@ impl NodeTraits {
             it.required_during_scheduling_ignored_during_execution
                 .as_ref()
         });
+        (pod.node_selector.iter().flatten()).all(|(key, it)| self.labels.get(key) == Some(it))
+            && required.is_none_or(|it| self.matches(name, it))
+    }
+
+    /// Evaluates the required node affinity of a pod or of a PersistentVolume.
+    pub(super) fn matches(&self, name: &str, selector: &NodeSelector) -> bool {
+        let label = |key: &str| self.labels.get(key).map(String::as_str);
         let matches = |term: &NodeSelectorTerm| {
-            let label = |key: &str| self.labels.get(key).map(String::as_str);
             (term.match_expressions.iter().flatten()).all(|it| holds(it, label(&it.key)))
                 && (term.match_fields.iter().flatten()).all(|it| holds(it, Some(name)))
         };
-        (self.taints.iter()).all(|it| DRAIN_TAINTS.contains(&&*it.key) || tolerates(pod, it))
-            && (pod.node_selector.iter().flatten())
-                .all(|(key, it)| self.labels.get(key) == Some(it))
-            && required.is_none_or(|it| it.node_selector_terms.iter().any(matches))
+        selector.node_selector_terms.iter().any(matches)
     }
 }
 
@@ -101,7 +120,7 @@ pub(super) fn schedulable(nodes: &Nodes, pod: &PodSettings) -> Vec<Place> {
     let (mut counts, mut places) = (BTreeMap::new(), Vec::new());
     for (name, node) in nodes {
         let count = counts.entry(node.labels.get(ZONE_LABEL)).or_insert(0);
-        if *count < PLACES_PER_ZONE_MAX && !node.is_draining() && node.admits(name, pod) {
+        if *count < PLACES_PER_ZONE_MAX && node.takes(name, pod) {
             *count += 1;
             places.extend(place_of(nodes, name, pod));
         }

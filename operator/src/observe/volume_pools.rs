@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::PersistentVolume;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeSpec};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
+use super::topology::Nodes;
 use crate::api::parse_bytes;
 use crate::error::format_error_chain;
 
@@ -38,6 +39,7 @@ impl Pools {
     pub(super) async fn read(
         &self,
         client: &Client,
+        nodes: &watch::Receiver<Nodes>,
         class: &str,
         age_max: Duration,
     ) -> Option<Volumes> {
@@ -46,12 +48,14 @@ impl Pools {
         if let Some((_, volumes)) = known.get(class).filter(|(at, _)| at.elapsed() < age_max) {
             return volumes.clone();
         }
-        let volumes = list_volumes(client, class).await.inspect_err(|error| {
-            warn!(
-                error = format_error_chain(error),
-                "cannot list PersistentVolumes"
-            );
-        });
+        let volumes = list_volumes(client, nodes, class)
+            .await
+            .inspect_err(|error| {
+                warn!(
+                    error = format_error_chain(error),
+                    "cannot list PersistentVolumes"
+                );
+            });
         let volumes = volumes.ok();
         known.insert(class.to_owned(), (Instant::now(), volumes.clone()));
         volumes
@@ -59,7 +63,7 @@ impl Pools {
 }
 
 impl Volumes {
-    fn add(&mut self, volume: &PersistentVolume, class: &str) -> Option<()> {
+    fn add(&mut self, volume: &PersistentVolume, nodes: &Nodes, class: &str) -> Option<()> {
         let spec = volume.spec.as_ref().filter(|spec| {
             spec.storage_class_name.as_deref().unwrap_or_default() == class
                 && spec.volume_mode.as_deref() != Some("Block")
@@ -69,6 +73,7 @@ impl Volumes {
                     .flatten()
                     .any(|it| it == "ReadWriteOnce")
                 && volume.metadata.deletion_timestamp.is_none()
+                && has_node(spec, nodes)
         })?;
         let bytes = parse_bytes(&spec.capacity.as_ref()?.get("storage")?.0)?.unsigned_abs();
         // The static provisioner for local disks wipes a released volume, and publishes it again.
@@ -82,6 +87,19 @@ impl Volumes {
         }
         Some(())
     }
+}
+
+/// A local volume outlives its Node. While no Node is known, each volume may have one.
+fn has_node(volume: &PersistentVolumeSpec, nodes: &Nodes) -> bool {
+    let Some(required) = (volume.node_affinity.as_ref()).and_then(|it| it.required.as_ref()) else {
+        return true;
+    };
+    // The affinity usually contains the node's name, which saves a search through all nodes.
+    let terms = required.node_selector_terms.iter();
+    let rules = terms.flat_map(|it| it.match_expressions.iter().flatten());
+    let values = rules.flat_map(|it| it.values.iter().flatten());
+    let mut candidates = values.filter_map(|it| nodes.get_key_value(it)).chain(nodes);
+    nodes.is_empty() || candidates.any(|(name, node)| node.matches(name, required))
 }
 
 /// Without a name, returns the default class. Kubernetes takes the newest of several.
@@ -101,7 +119,11 @@ pub(super) async fn read_class(
     Ok(defaults.rev().max_by_key(ResourceExt::creation_timestamp))
 }
 
-async fn list_volumes(client: &Client, class: &str) -> kube::Result<Volumes> {
+async fn list_volumes(
+    client: &Client,
+    nodes: &watch::Receiver<Nodes>,
+    class: &str,
+) -> kube::Result<Volumes> {
     let api = Api::<PersistentVolume>::all(client.clone());
     let (mut volumes, mut params) = (
         Volumes::default(),
@@ -110,7 +132,7 @@ async fn list_volumes(client: &Client, class: &str) -> kube::Result<Volumes> {
     loop {
         let page = api.list(&params).await?;
         for volume in &page.items {
-            volumes.add(volume, class);
+            volumes.add(volume, &nodes.borrow(), class);
         }
         params.continue_token = page.metadata.continue_.filter(|it| !it.is_empty());
         if params.continue_token.is_none() {

@@ -4,13 +4,14 @@ use k8s_openapi::jiff::Timestamp;
 use raftery_plan::ClusterId;
 use raftery_plan::backup_stop::{Backup, Outcome, Stop};
 use raftery_plan::certificates::Holder;
+use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::memory::{is_due, record};
 use super::pass::Pass;
 use crate::api::{BackupJob, BackupStatus, BackupTask, DesiredCluster, ImportPhase, Release};
 use crate::backup::{self, Members, Stage};
 use crate::observe::{ObservedBackup, Snapshot};
-use crate::status::{BACKUP_CURRENT, BackupInputs, backup_status, may_be_reconnecting};
+use crate::status::{BackupInputs, backup_status, may_be_reconnecting};
 use crate::template::Inputs;
 
 impl Pass<'_> {
@@ -82,6 +83,7 @@ impl Pass<'_> {
             stop,
             may_be_reconnecting: may_be_reconnecting(snapshot, &self.status, Timestamp::now()),
             planned: seen.map(|seen| (backup::plan(desired, &seen, &members, image), seen)),
+            held: None,
         }
     }
 }

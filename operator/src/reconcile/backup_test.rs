@@ -19,6 +19,7 @@ use crate::resources::{BACKUP_URL_ANNOTATION, TEMPLATE_HASH_ANNOTATION};
 use crate::status::is_worth_writing;
 
 const URL: &str = "s3://b/demo";
+const BACKUP_POD: &str = "/api/v1/namespaces/default/pods/demo-backup-1";
 
 fn deployment_path() -> String {
     format!("{APPS}/deployments/demo-backup")
@@ -64,6 +65,8 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) -> Option<
         it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
         let mut seen = it.backup.planned.map(|(_, seen)| seen);
         if let (Some(seen), Some(report)) = (&mut seen, &report) {
+            seen.pod_object =
+                (world.api.get(BACKUP_POD)).map(|it| Arc::new(from_value(it).unwrap()));
             seen.pod = world.api.get(&deployment_path()).map(|deployment| {
                 let annotations = &deployment["spec"]["template"]["metadata"]["annotations"];
                 BackupPod {
@@ -84,6 +87,7 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) -> Option<
             is_custom: false,
         };
         it.backup = pass.plan_backup(&it.desired, &it.snapshot, seen, &release, inputs);
+        Box::pin(pass.check_backup(&it.desired, &it.snapshot, &mut it.backup)).await;
         unfit = pass
             .observe_restore(
                 &it.desired,
@@ -232,7 +236,8 @@ async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
         ("Storing", URL),
         ("Storing", "s3://b/other"),
     ] {
-        let mut world = World::with_demo(&json!({"backup": {"url": url}})).await;
+        let spec = json!({"version": "0.11.0", "backup": {"url": url}});
+        let mut world = World::with_demo(&spec).await;
         let mut patch = in_phase(phase);
         let note = &mut patch["status"]["operator"]["restore"];
         note["order"] = json!({"id": Timestamp::now(), "storesLastWrite": phase == "Storing"});
@@ -247,6 +252,129 @@ async fn a_receipt_reaches_the_fenced_pod_with_its_settings() {
     assert_eq!(orders[1]["receipt"], "text");
     assert_eq!(orders[0]["settings"], orders[1]["settings"]);
     assert_ne!(orders[1]["settings"], orders[2]["settings"]);
+}
+
+/// Returns a world in which the backup has a pod, and the spec of its Deployment.
+async fn with_backup_pod(model: &Model) -> (World, Value) {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    let spec = start_backup_pod(&mut world, model).await;
+    (world, spec)
+}
+
+/// Lets the operator write the Deployment, and gives that a pod. Returns its spec.
+async fn start_backup_pod(world: &mut World, model: &Model) -> Value {
+    run(world, model, None).await;
+    let spec = world.object(&deployment_path())["spec"].take();
+    let mut pod = spec["template"].clone();
+    pod["metadata"]["name"] = json!("demo-backup-1");
+    world.api.put(BACKUP_POD, pod);
+    spec
+}
+
+#[tokio::test]
+async fn a_dry_run_of_a_restore_restarts_no_pod() {
+    let mut model = Model::founded(3);
+    model.ask_for_restore("id=1,dry-run");
+    let (mut world, before) = with_backup_pod(&model).await;
+    for (phase, has_order) in [("Proven", true), ("Cancelled", false)] {
+        let mut patch = in_phase(phase);
+        let note = &mut patch["status"]["operator"]["restore"];
+        let order = json!({"id": Timestamp::now(), "storesLastWrite": false});
+        note["order"] = json!(has_order.then_some(order));
+        note["request"] = json!(model.spec.restore);
+        world.api.patch(DEMO, &patch);
+        run(&mut world, &model, Some(following(1, &[]))).await;
+        let annotations = world.object(BACKUP_POD)["metadata"]["annotations"].take();
+        let order = annotations["raftery.dev/backup-order"].as_str();
+        assert_eq!(
+            order.map(|it| it.contains("settings")),
+            has_order.then_some(true)
+        );
+        assert_eq!(world.object(&deployment_path())["spec"], before);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_successor_holds_only_a_working_backup() {
+    let model = Model::founded(3);
+    let (mut world, before) = with_backup_pod(&model).await;
+    world.api.refuse_pods(403, "a policy forbids it");
+    let change = json!({"spec": {"backup": {"retention": "1d"}}});
+    world.api.patch(DEMO, &change);
+    run(&mut world, &model, Some(following(1, &[]))).await;
+    assert_condition(&world, "NeedsAttention", "follows the cluster; pod");
+    assert_condition(&world, "NeedsAttention", "a policy forbids it");
+    assert_eq!(world.object(&deployment_path())["spec"], before);
+
+    run(&mut world, &model, Some(following(1, &["denied"]))).await;
+    assert_eq!(world.object(&deployment_path())["spec"], before);
+    age_conditions(&world);
+    run(&mut world, &model, Some(following(1, &["denied"]))).await;
+    assert!(command(&world).contains("--retention=86400s"));
+}
+
+/// Lets each condition have had its status for five minutes.
+fn age_conditions(world: &World) {
+    let mut all = world.object(DEMO)["status"]["conditions"].take();
+    for condition in all.as_array_mut().unwrap() {
+        condition["lastTransitionTime"] = json!(Timestamp::now() - SignedDuration::from_mins(5));
+    }
+    (world.api).patch(DEMO, &json!({"status": {"conditions": all}}));
+}
+
+#[tokio::test]
+async fn the_backup_leaves_a_pool_when_it_leaves_its_volume() {
+    let backup = json!({"url": "file:///backup/demo", "volumeClaimName": "share"});
+    let (mut world, model) = (
+        World::with_demo(&json!({"backup": backup})).await,
+        Model::founded(3),
+    );
+    let claim = json!({"metadata": {"name": "share"}, "spec": {"volumeName": "pv"}});
+    (world.api).put(&format!("{CORE}/persistentvolumeclaims/share"), claim);
+    world.create_pools();
+    let before = start_backup_pod(&mut world, &model).await;
+    (world.api).patch(BACKUP_POD, &json!({"spec": {"nodeName": "old"}}));
+    let template = json!({"spec": {"nodeSelector": {"pool": "new"}}});
+    (world.api).patch(DEMO, &json!({"spec": {"podTemplate": template}}));
+    run(&mut world, &model, Some(following(1, &[]))).await;
+    assert_eq!(world.object(&deployment_path())["spec"], before);
+
+    let backup = json!({"url": URL, "volumeClaimName": null});
+    world.api.patch(DEMO, &json!({"spec": {"backup": backup}}));
+    run(&mut world, &model, Some(following(1, &[]))).await;
+    assert!(command(&world).starts_with("backup run s3://b/demo"));
+}
+
+#[tokio::test]
+async fn a_refused_successor_holds_a_restore_until_it_is_finished() {
+    let spec = json!({"backup": {"url": URL}, "bootstrap": {"backup": {"url": "s3://old/a"}}});
+    let (mut world, mut model) = (World::with_demo(&spec).await, importing());
+    let before = start_backup_pod(&mut world, &model).await;
+    world.api.refuse_pods(403, "a policy forbids it");
+    let change = json!({"spec": {"backup": {"url": "s3://b/other"}}});
+    world.api.patch(DEMO, &change);
+    run(&mut world, &model, Some(json!({}))).await;
+    assert_eq!(world.object(&deployment_path())["spec"], before);
+
+    (0..2).for_each(|_| model.import_half());
+    run(&mut world, &model, Some(json!({}))).await;
+    assert!(command(&world).starts_with("backup run s3://b/other"));
+}
+
+#[tokio::test]
+async fn an_upgrade_leaves_a_working_backup_its_unproven_template() {
+    let model = Model::founded(3);
+    let (mut world, _) = with_backup_pod(&model).await;
+    let status = json!({"founded": true, "operator": {"provenTemplate": world.hash()}});
+    let template = json!({"spec": {"nodeSelector": {"pool": "new"}}});
+    (world.api).patch(DEMO, &json!({"spec": {"podTemplate": template}}));
+    let unproven = start_backup_pod(&mut world, &model).await;
+    world.api.patch(DEMO, &json!({"status": status}));
+    for (errors, stays) in [(&[][..], true), (&["denied"], true), (&["denied"], false)] {
+        age_conditions(&world);
+        run(&mut world, &model, Some(following(1, errors))).await;
+        assert_eq!(world.object(&deployment_path())["spec"] == unproven, stays);
+    }
 }
 
 #[tokio::test]

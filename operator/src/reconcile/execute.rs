@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raftery_plan::{ClusterView, PlanState, Step, Workload};
+use raftery_status::names::conditions::{BACKUP_CURRENT, QUOTAS_APPLIED};
 use tracing::{debug, info};
 
 use super::certificates::check_interval;
@@ -15,7 +16,7 @@ use crate::error::Error;
 use crate::events;
 use crate::observe::flush_backup;
 use crate::resources::needs_network_policy;
-use crate::status::{BACKUP_CURRENT, Failure, StatusInputs, compute_status, restore_problem};
+use crate::status::{Failure, StatusInputs, compute_status, restore_problem};
 
 /// Growth should begin in time for clients that write this fast.
 const WRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
@@ -58,7 +59,9 @@ impl Pass<'_> {
         let changes_pods = set.is_none_or(|set| {
             set.replicas != workload.replicas || set.template != workload.template
         });
-        let changes_service = observed.fence != plan.notes.fence || prepared.desired.is_restoring();
+        let changes_service = observed.fence != plan.notes.fence
+            || prepared.snapshot.admission.attempt != plan.notes.attempt
+            || prepared.desired.is_restoring();
         let needs_proof = plan.step.is_some() || changes_pods || changes_service || configures;
         self.store_plan(prepared, &view, needs_proof).await?;
         // The first pods should find their DNS names and their Secrets. Later, the step
@@ -157,6 +160,7 @@ impl Pass<'_> {
             mongodb: prepared.mongodb.as_ref(),
             mongodb_plan: &prepared.mongodb_plan,
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
+            mongodb_held: self.memory.mongodb_held.as_deref(),
             backup,
             backup_problem: self.memory.backup_failure.as_ref().map(problem),
             rollout: prepared.rollout.as_ref(),
@@ -217,7 +221,7 @@ impl Pass<'_> {
     }
 
     async fn back_up(&mut self, prepared: &Prepared) {
-        let may_write = prepared.plan.workload.is_some();
+        let may_write = prepared.plan.workload.is_some() && prepared.backup.held.is_none();
         let result = match &prepared.backup.planned {
             Some((plan, seen)) if may_write => {
                 if prepared.backup.is_stopping()
@@ -254,8 +258,18 @@ impl Pass<'_> {
             && is_due(self.memory.mongodb_failure.as_ref())
         {
             let plan = &prepared.mongodb_plan;
-            let result = self.writer(prepared).apply_mongodb(seen, plan).await;
+            let kept = Box::pin(self.keep_mongodb_pool(&prepared.desired, seen)).await;
+            let (kept, advice) = kept.unzip();
+            let (desired, snapshot) = (
+                kept.as_deref().unwrap_or(&prepared.desired),
+                &prepared.snapshot,
+            );
+            let held = Box::pin(self.check_mongodb(desired, snapshot, seen, plan)).await;
+            let mut writer = self.writer(prepared);
+            writer.desired = desired;
+            let result = writer.apply_mongodb(seen, plan, held.is_none()).await;
             record(&mut self.memory.mongodb_failure, result);
+            self.memory.mongodb_held = held.or(advice);
         }
     }
 
@@ -285,7 +299,7 @@ impl Pass<'_> {
             || (self.status.condition(BACKUP_CURRENT))
                 .is_some_and(|it| it.status != "True" && it.reason != "OldMembers");
         let awaits_quotas =
-            (self.status.condition("QuotasApplied")).is_some_and(|it| it.reason == "Pending");
+            (self.status.condition(QUOTAS_APPLIED)).is_some_and(|it| it.reason == "Pending");
         let is_done = plan.state == PlanState::Steady && plan.is_rolled_out;
         let is_steady = (is_done || plan.only_awaits_slot())
             && !is_importing
@@ -313,7 +327,9 @@ impl Pass<'_> {
     /// node is cordoned.
     fn longest_rest(&self, prepared: &Prepared) -> Duration {
         let goal = &prepared.desired.goal;
-        let polls = prepared.plan.only_awaits_slot() || goal.leaves_cordoned_nodes;
+        let polls = prepared.plan.only_awaits_slot()
+            || goal.leaves_cordoned_nodes
+            || prepared.plan.notes.spread.wants_move();
         let rest = if polls && !self.pace.is_stretched() {
             LONG_WAIT_INTERVAL
         } else {
@@ -338,7 +354,7 @@ impl Pass<'_> {
                 .memory
                 .wait(&report.summary, is_taken.then_some(STEP_INTERVAL));
         }
-        if self.memory.mongodb_failure.is_none() {
+        if self.memory.mongodb_failure.is_none() && self.memory.mongodb_held.is_none() {
             self.memory.settle(&prepared.plan);
         }
         let limit = report

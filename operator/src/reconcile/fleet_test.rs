@@ -1,8 +1,10 @@
 //! Tests the limit on concurrent rollouts, and the requests of an operator with many clusters.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::Method;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::Fleet;
@@ -124,6 +126,28 @@ async fn a_waiting_cluster_heals_and_can_skip_the_queue() {
             .await;
         assert_eq!(rollout(&world)["phase"], phase);
         assert_eq!(world.api.get(POD), None);
+    }
+}
+
+#[tokio::test]
+async fn one_of_few_clusters_moves_a_member_at_a_time() {
+    let (mut world, now) = (World::with_demo(&json!({})).await, Timestamp::now());
+    let notes = json!({"spread": {"moving": {"since": now, "summary": ""}}});
+    (world.api).patch(DEMO, &json!({"status": {"operator": notes}}));
+    world.sync().await;
+    restart(&mut world);
+    for (uid, seconds, is_admitted) in [
+        ("u2", 60, false),
+        ("u1", 60, true),
+        ("u2", 3600, true),
+        ("u3", 3601, false),
+        ("u3", 3660, true),
+    ] {
+        let (fleet, at) = (
+            &world.operator.context.fleet,
+            now + Duration::from_secs(seconds),
+        );
+        assert_eq!(fleet.admit_move(uid, at), is_admitted, "{uid} {seconds}");
     }
 }
 

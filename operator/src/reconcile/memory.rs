@@ -13,7 +13,9 @@ use tracing::warn;
 use crate::act::Applied;
 use crate::error::Error;
 use crate::kubernetes::{Answers, Pace};
-use crate::observe::{BackupSilence, Credentials, LiveBytes, QuotaRefusals, Secrets};
+use crate::observe::{
+    BackupSilence, Credentials, LiveBytes, Probes, QuotaRefusals, Secrets, VolumeAffinities,
+};
 use crate::status::{ConditionValue, Failure, Problem};
 use crate::template::fingerprint;
 
@@ -76,6 +78,12 @@ pub(super) struct Memory {
     pub(super) awaited_version: Option<String>,
     pub(super) status_written: Option<Instant>,
     pub(super) dry_run: Option<DryRun>,
+    pub(super) probes: Probes,
+    pub(super) volume_affinities: VolumeAffinities,
+    /// The last dry run of a pod was not possible.
+    pub(super) lacks_dry_run: bool,
+    /// The hash of the template that the backup and MongoDB follow.
+    proven_template: Option<String>,
     pub(super) limit_ranges: Vec<LimitRangeItem>,
     limit_ranges_read: Option<Instant>,
     /// Since when the Lease of the installation that manages the cluster has looked abandoned.
@@ -90,6 +98,8 @@ pub(super) struct Memory {
     pub(super) users_failure: Option<Failure>,
     pub(super) quotas_failure: Option<Failure>,
     pub(super) mongodb_failure: Option<Failure>,
+    /// Why a working MongoDB does not get its due restart.
+    pub(super) mongodb_held: Option<String>,
     mongodb_plan: mongodb::Plan,
     pub(super) backup_failure: Option<Failure>,
     pub(super) backup_silence: BackupSilence,
@@ -199,6 +209,13 @@ impl Memory {
         if self.mongodb_plan != *plan {
             self.mongodb_plan.clone_from(plan);
             self.settled = None;
+        }
+    }
+
+    /// MongoDB follows the proven template one reconciliation after the plan that names it.
+    pub(super) fn note_proven_template(&mut self, hash: Option<&String>) {
+        if self.proven_template.as_ref() != hash {
+            (self.proven_template, self.settled) = (hash.cloned(), None);
         }
     }
 

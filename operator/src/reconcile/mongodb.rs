@@ -8,7 +8,7 @@ use raftery_plan::ClusterView;
 use raftery_plan::mongodb::{Plan, growth, image};
 
 use super::pass::Pass;
-use crate::api::{DesiredCluster, OperatorNotes};
+use crate::api::{DesiredCluster, OperatorNotes, PodSettings};
 use crate::observe::{ObservedMongodb, read_limits};
 use crate::resources::managed_mongodb_name;
 use crate::template::fingerprint;
@@ -28,7 +28,7 @@ impl Pass<'_> {
         let Some((managed, seen)) = desired.spec.ledger.managed().zip(seen) else {
             return Plan::default();
         };
-        let (images, pod) = (&self.context.images, &desired.spec.pod_template.spec);
+        let (images, pod) = (&self.context.images, desired.proven_pod());
         let restart = notes.mongodb.restart.clone();
         let inputs = image::Inputs {
             named: (managed.image.as_deref()).filter(|_| images.allow_custom_images),
@@ -39,7 +39,14 @@ impl Pass<'_> {
             applied: seen.applied_images(),
             failure: seen.container_failure(),
         };
-        let image = image::plan(&inputs, &mut notes.mongodb, Timestamp::now());
+        let (name, namespace) = (desired.name(), desired.namespace());
+        let image = image::plan_for(
+            name,
+            namespace,
+            &inputs,
+            &mut notes.mongodb,
+            Timestamp::now(),
+        );
         notes.mongodb_image.clone_from(&image.proven);
         let volume = self.plan_mongodb_volume(desired, view, seen);
         let volume = tokio::time::timeout(READ_TIMEOUT, volume)
@@ -54,6 +61,39 @@ impl Pass<'_> {
         plan
     }
 
+    /// If the volume cannot follow a new `nodeSelector`, returns `desired` with MongoDB's present
+    /// scheduling rules, and advice. Restarts and other changes then still work.
+    pub(super) async fn keep_mongodb_pool(
+        &self,
+        desired: &DesiredCluster,
+        seen: &ObservedMongodb,
+    ) -> Option<(Box<DesiredCluster>, String)> {
+        let live = seen.statefulset.as_ref()?.spec.template.spec.as_ref()?;
+        let claim =
+            (seen.claim.as_deref()).filter(|it| it.metadata.deletion_timestamp.is_none())?;
+        let wanted = Box::new(PodSettings {
+            node_selector: desired.proven_pod().node_selector.clone(),
+            ..PodSettings::default()
+        });
+        let (platform, client) = (&self.context.fleet.platform, &self.context.client);
+        if (live.node_selector.iter().flatten()).eq(wanted.node_selector.iter().flatten())
+            || !(platform.is_outside_pool(client, self.objects, claim, &wanted)).await
+        {
+            return None;
+        }
+        let (mut kept, mut pod) = (Box::new(desired.clone()), desired.proven_pod().clone());
+        pod.node_selector.clone_from(&live.node_selector);
+        pod.tolerations.clone_from(&live.tolerations);
+        kept.proven = Some(Box::new((pod, desired.proven_metadata().cloned())));
+        let name = managed_mongodb_name(desired.name());
+        let delete = (desired.goal).kubectl(&format!("delete pvc/{name} pod/{name}-0"));
+        let advice = format!(
+            "MongoDB keeps its nodeSelector, because its volume cannot reach the selected nodes. To \
+             move it, and lose all verdicts and intervals older than twelve hours, run {delete}"
+        );
+        Some((kept, advice))
+    }
+
     async fn plan_mongodb_volume(
         &self,
         desired: &DesiredCluster,
@@ -65,7 +105,10 @@ impl Pass<'_> {
         let mut inputs = growth::Inputs {
             claim: claim.size,
             max_bytes: managed.storage.max_size.as_ref()?.bytes()?.unsigned_abs(),
-            full_bytes: export.and_then(growth::full_file_system_bytes),
+            full_bytes: match seen.full_volume_mib {
+                Some(mebibytes) => mebibytes.checked_mul(1 << 20),
+                None => export.and_then(growth::full_file_system_bytes),
+            },
             spare_bytes: None,
             awaits_restart_for: seen.awaits_restart_for(Timestamp::now()),
         };

@@ -160,9 +160,145 @@ async fn an_image_that_fails_is_rolled_back_with_its_pod() {
         assert_eq!(images(&world), [image; 2]);
         if image == "mongo:8" {
             assert_reports(&world, "the cause");
+            assert_reports(&world, "`kubectl raftery restart demo -n default`");
             world.edit(DEMO, restart(1)).await;
             assert_eq!(images(&world), trial);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_restart_is_no_failure_of_the_export() {
+    let mut world = serving(&json!({})).await;
+    let spec = |world: &World| world.object(SET)["spec"].take();
+    let reason = |world: &World| world.condition("demo", "LedgerExported").0;
+    let before = (spec(&world), reason(&world));
+    world.api.refuse_pods(403, "a policy forbids it");
+    let change = managed(&json!({"resources": {"requests": {"memory": "1Gi"}}}));
+    world.edit(DEMO, json!({"spec": change})).await;
+    assert_eq!((spec(&world), reason(&world)), before);
+    assert_reports(&world, "a policy forbids it");
+    let annotations = json!({"raftery.dev/skip-admission-check": "true"});
+    let skip = json!({"metadata": {"annotations": annotations}});
+    world.edit(DEMO, skip).await;
+    assert_ne!(spec(&world), before.0);
+}
+
+#[tokio::test]
+async fn a_refusal_holds_only_the_renewal_of_usable_certificates() {
+    let mut world = serving(&json!({})).await;
+    let tls = format!("{CORE}/secrets/demo-mongodb-tls");
+    let data = |world: &World| world.object(&tls)["data"].take();
+    let spec = |world: &World| world.object(SET)["spec"].take();
+    let before = (data(&world), spec(&world));
+    world.api.refuse_pods(403, "a policy forbids it");
+    let annotations = json!({"raftery.dev/rotate-ca": "2026-01-01T00:00:00Z"});
+    let rotate = json!({"metadata": {"annotations": annotations}});
+    world.edit(DEMO, rotate).await;
+    assert_eq!((data(&world), spec(&world)), before);
+    assert_reports(&world, "a policy forbids it");
+    world.edit(&tls, json!({"data": {"ca.crt": null}})).await;
+    assert!(data(&world)["ca.crt"].is_string());
+    assert_ne!(spec(&world), before.1);
+}
+
+#[tokio::test]
+async fn a_refusal_holds_a_requested_restart() {
+    let mut world = serving(&json!({})).await;
+    let pod = json!({"containers": [{"name": "mongodb", "image": "mongo:8"}]});
+    let earlier = json!({"metadata": {"annotations": {"raftery.dev/rendered": "earlier"}},
+        "spec": {"template": {"spec": pod}}});
+    world.edit(SET, earlier).await;
+    let before = world.object(SET)["spec"].take();
+    world.api.refuse_pods(403, "a policy forbids it");
+    world.edit(DEMO, restart(1)).await;
+    assert_eq!(world.object(SET)["spec"], before);
+    assert_reports(&world, "a policy forbids it");
+}
+
+#[tokio::test]
+async fn mongodb_stays_in_the_pool_of_its_volume() {
+    let mut world = serving(&json!({})).await;
+    world.create_pools();
+    world.api.patch(POD, &json!({"spec": {"nodeName": "old"}}));
+    let template = |world: &World| world.object(SET)["spec"]["template"].take();
+    let selector = |world: &World| template(world)["spec"]["nodeSelector"].take();
+    let before = template(&world);
+    let pod = json!({"spec": {"nodeSelector": {"pool": "new"}}});
+    (world.edit(DEMO, json!({"spec": {"podTemplate": pod}}))).await;
+    assert_eq!(template(&world), before);
+    assert_reports(
+        &world,
+        "delete pvc/demo-mongodb pod/demo-mongodb-0 -n default",
+    );
+
+    // Neither new certificates nor a restart take the pod away from its volume.
+    let tls = format!("{CORE}/secrets/demo-mongodb-tls");
+    world.edit(&tls, json!({"data": {"ca.crt": null}})).await;
+    assert_ne!(template(&world), before);
+    start_pod(&mut world, json!({})).await;
+    assert_eq!(selector(&world), Value::Null);
+
+    world.api.delete(CLAIM);
+    world.api.delete(POD);
+    for _ in 0..2 {
+        world.reconcile("demo").await;
+        world.api.collect_garbage();
+    }
+    assert_eq!(selector(&world), json!({"pool": "new"}));
+}
+
+#[tokio::test]
+async fn an_upgrade_leaves_a_working_mongodb_its_unproven_template() {
+    let mut world = World::with_demo(&managed(&json!({}))).await;
+    let status = json!({"founded": true, "operator": {"provenTemplate": world.hash()}});
+    let template = json!({"spec": {"nodeSelector": {"pool": "new"}}});
+    (world.edit(DEMO, json!({"spec": {"podTemplate": template}}))).await;
+    start_pod(&mut world, ready()).await;
+    let unproven = world.object(SET)["spec"].take();
+    world.edit(DEMO, json!({"status": status})).await;
+    assert_eq!(world.object(SET)["spec"], unproven);
+    // After its first complete rollout, this operator takes MongoDB back with the members.
+    let status = json!({"operator": {"inheritedMetadata": {}}});
+    world.edit(DEMO, json!({"status": status})).await;
+    assert_ne!(world.object(SET)["spec"], unproven);
+}
+
+/// Tags such as `latest` name no version, so the script has to refuse as well.
+#[test]
+fn an_impossible_upgrade_never_raises_the_compatibility_version() {
+    let stand_ins = r#"mongod() { echo "db version v$OWN.1"; }; mongosh() { echo raised; }"#;
+    let script = include_str!("../resources/mongodb/prepare.sh");
+    let home = tempfile::tempdir().unwrap();
+    std::fs::write(home.path().join("WiredTiger"), "").unwrap();
+    for (own, next, code, words) in [
+        ("8.2", "9.0", 65, "upgrade to 8.3 first"),
+        ("8.1", "8.3", 65, "upgrade to 8.2 first"),
+        ("7.0", "8.2", 65, "upgrade to 8.0 first"),
+        ("8.0", "8.3", 0, "raised"),
+        ("8.0", "9.0", 0, "raised"),
+        ("8.2", "8.3", 0, "raised"),
+        ("8.3", "9.0", 0, "raised"),
+    ] {
+        std::fs::write(home.path().join("next"), format!("db version v{next}.0\n")).unwrap();
+        let output = std::process::Command::new("sh")
+            .args([
+                "-c",
+                &format!("{stand_ins}\n{script}"),
+                "prepare.sh",
+                ".",
+                "1",
+                "next",
+            ])
+            .current_dir(home.path())
+            .env("HOME", home.path())
+            .env("OWN", own)
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(code), "{own} to {next}: {text}");
+        assert!(text.contains(words), "{own} to {next}: {text}");
+        assert_eq!(text.contains("raised"), code == 0);
     }
 }
 

@@ -7,6 +7,8 @@
 
 use std::time::{Duration, Instant};
 
+use raftery_status::names::conditions::MONITORING_READY;
+
 use super::memory::MonitorCheck;
 use super::pass::Pass;
 use super::prepare::Prepared;
@@ -15,7 +17,7 @@ use crate::api::DesiredCluster;
 use crate::error::{Error, format_error_chain};
 use crate::observe::{BlockingObject, find_scrape};
 use crate::resources::{members_job, pod_monitor};
-use crate::status::{ConditionValue, MONITORING_READY};
+use crate::status::ConditionValue;
 use crate::template::fingerprint;
 
 /// After this time the operator notices a new CRD, new rights, and changes by others.
@@ -90,7 +92,7 @@ fn of_write(
     blocking: Option<BlockingObject>,
     missing: Option<String>,
 ) -> ConditionValue {
-    let (name, namespace) = (desired.name(), desired.namespace());
+    let name = desired.name();
     match (blocking, missing) {
         (Some(object), _) if object.is_left_over() => {
             ConditionValue::unknown("WaitingForDeletion", object.to_string())
@@ -99,8 +101,8 @@ fn of_write(
             "NameTaken",
             format!(
                 "PodMonitor {name} has a different owner, and the operator does not change it. \
-                 Run `kubectl delete podmonitor {name} -n {namespace}`, or set \
-                 spec.monitoring.enabled to false."
+                 Run {}, or set spec.monitoring.enabled to false.",
+                desired.goal.kubectl(&format!("delete podmonitor {name}"))
             ),
         ),
         (None, Some(why)) => ConditionValue::no(

@@ -8,6 +8,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::Event;
 use kube::{Client, Resource, ResourceExt};
 use raftery_plan::ObjectVersion;
+use raftery_status::names::conditions::STALLED;
+use raftery_status::names::reasons::ROLLOUT_FAILED;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -147,8 +149,8 @@ impl<'a> Pass<'a> {
         if self.context.rollouts_max > 0 {
             let has_failed = self
                 .status
-                .condition("Stalled")
-                .is_some_and(|it| it.reason == "RolloutFailed");
+                .condition(STALLED)
+                .is_some_and(|it| it.reason == ROLLOUT_FAILED);
             let notes = self.status.operator.planner();
             if notes.holds_slot() && (has_failed || notes.failed_rollout.is_some()) {
                 self.context.fleet.slots.note_failure(&self.cluster);

@@ -6,9 +6,12 @@ use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{Plan, certificates};
 use tracing::debug;
 
+use super::admission::explain;
 use super::memory::{DryRun, record};
 use super::pass::Pass;
-use super::target::{has_members, latch, latch_images, running_template, wanted_template};
+use super::target::{
+    has_members, latch, latch_images, proven_settings, running_template, wanted_template,
+};
 use crate::act::apply;
 use crate::api::{
     AfterDisaster, BackupJob, DesiredCluster, OperatorNotes, RolloutStatus, V0_5, V0_6, V0_7,
@@ -53,7 +56,7 @@ impl Pass<'_> {
         let known = self.status.notes();
         self.complete(&mut desired).await;
         self.read_cordoned(&desired).await;
-        let mongodb = self.read_mongodb(&desired).await;
+        let mut mongodb = self.read_mongodb(&desired).await;
         let backup = self.read_backup(&desired).await;
         let passwords = Passwords::read(self.objects, &mut self.memory.secrets, &desired).await;
         let credentials = self.read_credentials(&desired).await?;
@@ -61,8 +64,9 @@ impl Pass<'_> {
             Snapshot::read(self.objects, self.cache, credentials, &desired, &known).await?;
         Box::pin(self.observe_volumes(&desired, &mut snapshot)).await?;
         self.memory.quota_refusals.mark(&mut snapshot.quotas);
-        let platform = &self.context.fleet.platform;
-        Box::pin(platform.find_places(&self.context.client, &desired, &mut snapshot)).await;
+        if let Some(seen) = &mut mongodb {
+            seen.full_volume_mib = snapshot.full_volume_mib;
+        }
         let now = Timestamp::now();
         let running = running_template(&snapshot, known.proven_template.as_deref()).cloned();
         let mut notes = latch(&self.status, &desired, &snapshot, running.as_ref());
@@ -77,6 +81,8 @@ impl Pass<'_> {
             .images
             .release(&desired, notes.release.as_ref());
         let wanted = wanted_template(&desired, &release, &notes, &snapshot, mongodb.as_ref());
+        desired.proven = proven_settings(&desired, &notes, &snapshot);
+        (self.memory).note_proven_template(known.proven_template.as_ref());
         let view = snapshot.view(&desired, &known);
         let wanted = self.hold_back_access(&view, wanted, running.as_ref());
         notes.users = self.noted_users(&view, &snapshot);
@@ -99,6 +105,10 @@ impl Pass<'_> {
             (Err(problem), None) => return Ok(Err(problem)),
         };
         desired.goal.template.clone_from(&template.hash);
+        Box::pin(self.observe_placement(&desired, &mut snapshot, &template)).await;
+        let platform = &self.context.fleet.platform;
+        Box::pin(platform.find_places(&self.context.client, &mut snapshot)).await;
+        Box::pin(self.observe_mobility(&desired, &mut snapshot)).await;
         if known
             .failed_rollout
             .is_none_or(|failed| failed.template != template.hash)
@@ -108,14 +118,18 @@ impl Pass<'_> {
         let bad_secret = self.find_bad_secret(&template).await?;
         snapshot.observed.has_bad_secret = bad_secret.is_some();
         let proven = notes.release.as_ref().unwrap_or(&release);
-        let backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
+        let mut backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
+        Box::pin(self.check_backup(&desired, &snapshot, &mut backup)).await;
         snapshot.observed.restore =
             self.observe_restore(&desired, &snapshot, &backup, proven, &template);
         desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
         desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
+        self.admit_move(&desired, &mut snapshot, now);
+        Box::pin(self.check_members(&desired, &mut snapshot, &template, now)).await;
         let admission = Box::pin(self.admit_rollout(&desired, &snapshot, &template, now)).await;
         desired.goal.may_start_rollout = admission.is_ok();
         let (mut plan, taken) = self.plan(&desired, &mut snapshot, now).await?;
+        explain(&mut plan, &desired, &snapshot);
         let view = snapshot.view(&desired, &plan.notes);
         let quotas = snapshot.plan_quotas(&desired, &view, &plan);
         quotas.delay_opening(&view, &mut plan);
@@ -126,6 +140,8 @@ impl Pass<'_> {
         let is_template_refused = refusal.is_some();
         if plan.notes.founded && plan.is_rolled_out && !is_template_refused {
             notes.release = Some(release);
+            let inherited = desired.spec.inherited_metadata.clone();
+            notes.inherited_metadata = Some(inherited.unwrap_or_default());
         }
         let policy = snapshot.children.foreign_policy.as_ref();
         let policy = policy
@@ -226,8 +242,8 @@ impl Pass<'_> {
             None => {}
         }
         let (clients, notes) = ((self.objects, &context.client), self.status.notes());
-        let supply = &context.fleet.supply;
-        Box::pin(supply.read(clients, self.cache, desired, &notes, snapshot)).await;
+        let (supply, platform) = (&context.fleet.supply, &context.fleet.platform);
+        Box::pin(supply.read(clients, self.cache, platform, desired, &notes, snapshot)).await;
         Ok(())
     }
 
@@ -368,9 +384,7 @@ impl Pass<'_> {
         snapshot: &mut Snapshot,
         now: Timestamp,
     ) -> Result<(Plan, Option<Problem>), Error> {
-        let plan_for = |snapshot: &Snapshot| {
-            raftery_plan::plan(&desired.goal, &snapshot.observed, self.status.notes(), now)
-        };
+        let plan_for = |snapshot: &Snapshot| snapshot.plan(desired, self.status.notes(), now);
         let mut plan = plan_for(snapshot);
         let Some(workload) = &mut plan.workload else {
             return Ok((plan, None));

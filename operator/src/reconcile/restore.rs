@@ -2,13 +2,14 @@
 
 use raftery_plan::largest_quota;
 use raftery_plan::restore::{Report, Room, Seen};
+use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::pass::Pass;
 use crate::api::{DesiredCluster, QUOTA_BYTES_DEFAULT, Release, V0_10, is_at_least};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{Snapshot, requested_bytes};
 use crate::resources::restore::{is_fenced, note_of, reset_of};
-use crate::status::{BACKUP_CURRENT, BackupInputs, with_fields};
+use crate::status::{BackupInputs, with_fields};
 use crate::template::Template;
 
 /// A restore is refused once its backup pod has restarted so often.
@@ -82,13 +83,17 @@ fn crash_loop(desired: &DesiredCluster, backup: &BackupInputs) -> Option<String>
     let (BackupPlan::Run(workload), seen) = backup.planned.as_ref()? else {
         return None;
     };
-    // Each order has a pod of its own, so earlier restarts do not count.
-    let pod = (seen.pod.as_ref())
-        .filter(|pod| workload.order.is_some() && pod.template == workload.hash(desired))?;
+    let pod = (seen.pod.as_ref()).filter(|pod| pod.template == workload.hash(desired))?;
+    // Restarts from before the order do not count.
+    let earlier = match (&workload.order, &workload.live_order) {
+        (Some(_), _) => 0,
+        (None, Some(_)) => seen.restarts_before_order()?,
+        (None, None) => return None,
+    };
     let exit = pod
         .last_exit
         .as_ref()
-        .filter(|_| pod.restarts >= RESTARTS_MAX)?;
+        .filter(|_| pod.restarts >= earlier.saturating_add(RESTARTS_MAX))?;
     Some(format!(
         "the backup pod has restarted {} times, most recently after {}. If it lacks memory, raise the limit in \
          spec.backup.resources",
@@ -125,5 +130,8 @@ fn why_unfit(
     if let Some((BackupPlan::Hold { message, .. }, _)) = &backup.planned {
         return Some(message.clone());
     }
-    (backup.stage == Stage::Importing).then(|| "the cluster's import is not finished".to_owned())
+    if backup.stage == Stage::Importing {
+        return Some("the cluster's import is not finished".to_owned());
+    }
+    backup.held.clone()
 }

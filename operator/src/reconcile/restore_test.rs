@@ -133,3 +133,21 @@ async fn the_order_to_erase_lasts_as_long_as_its_volume() {
     let service = world.object(&format!("{CORE}/services/demo-client"));
     assert!(!service.to_string().contains("raftery.dev/resetting"));
 }
+
+#[tokio::test]
+async fn an_abandoned_restore_gets_no_clients_and_is_erased() {
+    let mut world = World::running(&backed_up()).await;
+    let service = format!("{CORE}/services/demo-client");
+    let attempt = json!({"clusterId": "c1", "state": "Abandoned"}).to_string();
+    let annotations = json!({"raftery.dev/restore-attempt": attempt});
+    let patch = json!({"metadata": {"annotations": annotations}});
+    let selector = |world: &World| world.object(&service)["spec"]["selector"].take();
+    let before = selector(&world);
+    world.edit(&service, patch).await;
+    assert_eq!(selector(&world)["raftery.dev/abandoned"], "true");
+    let set = world.object(SET).to_string();
+    assert!(set.contains(r#""--reset-data-of=c1/""#), "{set}");
+    let next_cluster = json!({"status": {"clusterID": "c2"}});
+    world.edit(DEMO, next_cluster).await;
+    assert_eq!(selector(&world), before);
+}

@@ -1,4 +1,4 @@
-//! Applies the limit on concurrent rollouts to one cluster. A failure here never ends the
+//! Applies the limits on concurrent rollouts and moves to one cluster. A failure here never ends the
 //! reconciliation: the cluster waits, and heals meanwhile.
 
 use std::time::Duration;
@@ -45,8 +45,27 @@ impl Pass<'_> {
             );
             return Err(Vec::new());
         }
-        let plan = raftery_plan::plan(&desired.goal, &snapshot.observed, self.status.notes(), now);
+        let plan = snapshot.plan(desired, self.status.notes(), now);
         slots.admit(&self.cluster, context.rollouts_max, plan.notes.holds_slot())
+    }
+
+    /// Keeps the plan from beginning a move while too many other clusters have one.
+    pub(super) fn admit_move(
+        &self,
+        desired: &DesiredCluster,
+        snapshot: &mut Snapshot,
+        now: Timestamp,
+    ) {
+        let known = &self.status.operator.planner().spread;
+        if known.wants_move() {
+            let next = snapshot
+                .plan(desired, self.status.notes(), now)
+                .notes
+                .spread;
+            let begins = next.moving.is_some() && next.moving != known.moving;
+            snapshot.admission.mobility.lacks_slot =
+                begins && !self.context.fleet.admit_move(&desired.uid, now);
+        }
     }
 
     /// `holders` is the error of [`Self::admit_rollout`].
@@ -61,7 +80,7 @@ impl Pass<'_> {
                 None => RolloutPhase::Rolling,
             };
             return Some(RolloutStatus {
-                phase,
+                phase: phase.into(),
                 waiting_for: Vec::new(),
             });
         }
@@ -72,7 +91,7 @@ impl Pass<'_> {
         known
             .filter(|it| is_recent && !it.waiting_for.is_empty())
             .or(Some(RolloutStatus {
-                phase: RolloutPhase::Waiting,
+                phase: RolloutPhase::Waiting.into(),
                 waiting_for,
             }))
     }

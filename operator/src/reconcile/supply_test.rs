@@ -103,7 +103,20 @@ async fn a_class_without_a_provisioner_has_its_unclaimed_volumes() {
             "storageClassName": class, "persistentVolumeReclaimPolicy": policy,
             "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "9Gi"}}})
     };
+    let bound_to = |name: &str, host: &str| {
+        let rule = json!({"key": "host", "operator": "In", "values": [host]});
+        let mut volume = volume(name, "local", "Delete");
+        volume["spec"]["nodeAffinity"] =
+            json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}});
+        volume
+    };
+    let node = json!({"metadata": {"name": "a.internal", "labels": {"host": "a"}}});
+    world.api.put("/api/v1/nodes/a.internal", node);
+    world.operator.context.fleet = Default::default();
     let items = [
+        bound_to("reachable", "a"),
+        bound_to("left-behind", "deleted"),
+        bound_to("pv-2", "deleted"),
         volume("pv-0", "local", "Retain"),
         volume("pv-1", "local", "Delete"),
         volume("free", "local", "Retain"),
@@ -113,7 +126,7 @@ async fn a_class_without_a_provisioner_has_its_unclaimed_volumes() {
         .api
         .put("/api/v1/persistentvolumes", json!({"items": items}));
     let pool = supply_for_a_new_volume(&mut world).await.pool.unwrap();
-    assert_eq!(pool.free_bytes, [9 * GIB]);
+    assert_eq!(pool.free_bytes, [9 * GIB; 2]);
     assert_eq!(Vec::from_iter(pool.recycled_bytes), [(1, 9 * GIB)]);
 }
 

@@ -140,7 +140,7 @@ impl Pass<'_> {
             ) = &credentials.blocker
             {
                 problem.get_or_insert(Problem {
-                    advice: format!("See `kubectl get secrets -n {namespace}`."),
+                    advice: format!("See {}.", desired.goal.kubectl("get secrets")),
                     ..Problem::name_taken(namespace, why)
                 });
             }
@@ -170,6 +170,9 @@ impl Pass<'_> {
         let notes = OperatorNotes::default();
         let template = wanted_template(desired, &release, &notes, &snapshot, Some(&mongodb));
         if let Err(problem) = self.validate(desired, &snapshot, &template).await? {
+            return Ok(Some(problem));
+        }
+        if let Some(problem) = Box::pin(self.check_takeover(desired, old, &template)).await {
             return Ok(Some(problem));
         }
         let map = config_map(desired, &template, None);

@@ -220,6 +220,25 @@ async fn no_member_stops_while_new_ones_could_not_start() {
 }
 
 #[tokio::test]
+async fn no_old_pod_stops_while_its_successor_is_refused() {
+    for (members, pod) in [(3, "pod demo-0 "), (0, "pod demo-mongodb-0 ")] {
+        let mut world = old_cluster(members);
+        world.request_takeover();
+        world.api.refuse_pods(403, "a policy forbids it");
+        world.reconcile("demo").await;
+        let (reason, message) = world.stalled("demo");
+        assert_eq!((&*reason, world.api.writes()), ("TakeoverBlocked", 0));
+        for words in [pod, "a policy forbids it", "skip-admission-check=true"] {
+            assert!(message.contains(words), "{message}");
+        }
+        let annotations = json!({"raftery.dev/skip-admission-check": "true"});
+        let skip = json!({"metadata": {"annotations": annotations}});
+        world.edit(DEMO, skip).await;
+        assert_ne!(world.api.writes(), 0);
+    }
+}
+
+#[tokio::test]
 async fn no_member_stops_before_the_certificates_exist() {
     let mut world = old_cluster(1);
     world.request_takeover();

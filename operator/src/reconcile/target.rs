@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use kube::ResourceExt;
 
 use crate::api::{
-    Annotations, ClientAccess, DesiredCluster, Labels, OperatorNotes, PodTemplate,
-    QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, V0_12, fitting_quota, is_at_least,
-    largest_quota, parse_bytes,
+    Annotations, ClientAccess, DesiredCluster, Labels, Metadata, OperatorNotes, PodSettings,
+    PodTemplate, QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, V0_12, fitting_quota,
+    is_at_least, largest_quota, parse_bytes,
 };
 use crate::images::Images;
 use crate::observe::{
@@ -199,6 +199,28 @@ pub(super) fn wanted_template(
         restart: notes.restart.clone(),
         rollout_restart: notes.rollout_restart.clone(),
     })
+}
+
+/// Returns the settings for the backup and MongoDB. A template does not tell which of its metadata is
+/// inherited, so the notes keep that.
+pub(super) fn proven_settings(
+    desired: &DesiredCluster,
+    notes: &OperatorNotes,
+    snapshot: &Snapshot,
+) -> Option<Box<(PodSettings, Option<Metadata>)>> {
+    let hash = notes.planner().proven_template.as_ref()?;
+    let proven = &snapshot.children.templates.get(hash)?.inputs.pod_template;
+    let wanted = &desired.spec.inherited_metadata;
+    let metadata = match &notes.inherited_metadata {
+        Some(noted)
+            if Some(noted) != wanted.as_ref()
+                && proven.metadata != with_inherited_metadata(desired).metadata =>
+        {
+            Some(noted.clone()).filter(|it| *it != Metadata::default())
+        }
+        Some(_) | None => wanted.clone(),
+    };
+    Some(Box::new((proven.spec.clone(), metadata)))
 }
 
 /// Returns `None` for the nodes' own default.

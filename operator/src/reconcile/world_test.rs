@@ -84,6 +84,22 @@ impl World {
         }
     }
 
+    /// Creates the nodes `old` and `new`, each in the pool of its name, and the volume `pv` on `old`.
+    pub(super) fn create_pools(&mut self) {
+        for name in ["old", "new"] {
+            let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+            let metadata = json!({"name": name, "labels": {"pool": name}});
+            let node = json!({"metadata": metadata, "status": ready});
+            self.api.put(&format!("/api/v1/nodes/{name}"), node);
+        }
+        let term =
+            json!({"matchExpressions": [{"key": "pool", "operator": "In", "values": ["old"]}]});
+        let volume = json!({"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+        self.api.put("/api/v1/persistentvolumes/pv", volume);
+        // The fake API server has no watches.
+        self.operator.context.fleet = Arc::default();
+    }
+
     /// Deletes the RaftCluster `demo`, and creates another one.
     pub(super) async fn recreate(&mut self, spec: &Value) {
         self.api.delete(DEMO);
@@ -161,17 +177,21 @@ impl World {
     pub(super) async fn sync(&mut self) {
         let (cache, mut triggers) = Cache::watch(&self.api.client(), Some("default"));
         let began = Instant::now();
-        while cache.missing_kind().is_some() || cache.clusters.is_empty() {
-            assert!(
-                began.elapsed() < Duration::from_secs(30),
-                "cannot list {:?}",
-                cache.missing_kind()
-            );
-            tokio::time::timeout(Duration::from_millis(1), triggers.next())
-                .await
-                .ok();
-        }
-        self.operator.cache = cache;
+        // In a task of its own, the large frames of the unoptimised watches do not add to the test's stack.
+        let listed = tokio::spawn(async move {
+            while cache.missing_kind().is_some() || cache.clusters.is_empty() {
+                assert!(
+                    began.elapsed() < Duration::from_secs(30),
+                    "cannot list {:?}",
+                    cache.missing_kind()
+                );
+                tokio::time::timeout(Duration::from_millis(1), triggers.next())
+                    .await
+                    .ok();
+            }
+            cache
+        });
+        self.operator.cache = listed.await.unwrap();
     }
 
     pub(super) fn change_memory(&self, name: &str, change: impl FnOnce(&mut Memory)) {

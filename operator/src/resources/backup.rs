@@ -17,20 +17,23 @@ use raftery_plan::restore::Order;
 use serde::Serialize;
 use serde_json::json;
 
+use super::account::{has_same_hash, write_account};
 use super::container::{pod_security, with_default_requests};
 use super::names::{
     BACKUP_PORT, BACKUP_URL_ANNOTATION, CLIENT_PORT, COMPONENT_BACKUP, FENCED_PORT,
     OWN_BACKUP_HASH_ANNOTATION, RENDERED_ANNOTATION, SAFE_TO_EVICT_ANNOTATION,
-    TEMPLATE_HASH_ANNOTATION, backup_name, metadata, pod_metadata, pod_selector,
+    TEMPLATE_HASH_ANNOTATION, backup_name, metadata, pod_selector, proven_pod_metadata,
 };
 use super::pod::{NODE_USER_ID, http_probe, node_security, port};
 use crate::api::{Annotations, BackupJob, BackupTask, DesiredCluster, Labels};
 use crate::template::{canonical_json, fingerprint, short_hash};
-use files::{Files, SCRATCH_PATH};
+use files::{Files, ORDER_FILE_VARIABLE, SCRATCH_PATH};
 
 pub(crate) use files::{BackupSecret, backup_secrets, own_url_in_pod};
 
 pub(crate) const BACKUP_CONTAINER: &str = "backup";
+/// The fingerprint of the settings whose change removes an account that the spec does not name.
+const SETTINGS_ANNOTATION: &str = "raftery.dev/pod-settings-hash";
 /// Variables with this prefix apply to the URL in `RAFTERY_BACKUP_OWN_URL`.
 const OWN_PREFIX: &str = "RAFTERY_OWN_";
 /// Kubernetes would wait five minutes before it moves the pod off a lost machine. Two pods at the
@@ -51,6 +54,12 @@ pub(crate) struct BackupWorkload {
     /// The work for a restore in place. Without it, the hash is that of older operators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) order: Option<Order>,
+    /// Takes the place of `order` if the running pod can get it as an annotation.
+    #[serde(skip)]
+    pub(crate) live_order: Option<Order>,
+    /// The binary can read its orders from a file.
+    #[serde(skip)]
+    pub(crate) has_order_file: bool,
     /// The work that an earlier pod has done for the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) receipt: Option<String>,
@@ -76,10 +85,18 @@ impl BackupWorkload {
     pub(crate) fn hash(&self, desired: &DesiredCluster) -> String {
         short_hash(&canonical_json(json!({
             "workload": self,
-            "pod": desired.spec.pod_template.spec,
-            "inheritedMetadata": desired.spec.inherited_metadata,
+            "pod": desired.proven_pod(),
+            "inheritedMetadata": desired.proven_metadata(),
             "serverSecret": desired.tls.server_secret,
         })))
+    }
+
+    /// Returns an order as the pod reads it.
+    pub(crate) fn order_text(&self, desired: &DesiredCluster, order: &Order) -> String {
+        let mut value = json!(order);
+        value["settings"] = json!(self.settings_hash(desired));
+        value["receipt"] = json!(self.receipt);
+        value.to_string()
     }
 
     /// A receipt says nothing about another URL, key, credentials or image, so it is tied to this hash.
@@ -141,14 +158,41 @@ pub(crate) fn backup_deployment(
     deployment
 }
 
+/// A restore in place or a rotated Secret changes the template, but is no request for another account.
+/// `creates_pods` tells that Kubernetes admits the pods of the live Deployment.
+pub(crate) fn write_backup_account(
+    desired: &DesiredCluster,
+    workload: &BackupWorkload,
+    wanted: &mut Deployment,
+    live: Option<&Deployment>,
+    creates_pods: bool,
+) {
+    let (own, image) = (&workload.job.settings, &workload.member_image);
+    let settings = fingerprint(&(own, image, desired.proven_pod()));
+    let keeps = live.is_some_and(|live| match live.annotations().get(SETTINGS_ANNOTATION) {
+        Some(known) => *known == settings,
+        None => has_same_hash(&live.spec.template, &wanted.spec.template),
+    });
+    (wanted.annotations_mut()).insert(SETTINGS_ANNOTATION.to_owned(), settings);
+    let live = live.map(|it| &it.spec.template);
+    write_account(&mut wanted.spec.template, live, keeps && creates_pods);
+}
+
+/// Returns whether the pods of this Deployment take an order without a restart.
+pub(crate) fn watches_orders(live: &Deployment) -> bool {
+    let containers = live.spec.template.spec.iter().flat_map(|it| &it.containers);
+    let mut variables = containers.flat_map(|it| &it.env).flatten();
+    variables.any(|it| it.name == ORDER_FILE_VARIABLE)
+}
+
 fn pod_template(
     desired: &DesiredCluster,
     workload: &BackupWorkload,
     hash: &str,
 ) -> PodTemplateSpec {
-    let (job, pod) = (&workload.job, &desired.spec.pod_template.spec);
+    let (job, pod) = (&workload.job, desired.proven_pod());
     let own = job.settings.pod_metadata.clone().unwrap_or_default();
-    let mut metadata = pod_metadata(desired, COMPONENT_BACKUP);
+    let mut metadata = proven_pod_metadata(desired, COMPONENT_BACKUP);
     (metadata.labels.get_or_insert_default()).extend(Labels::of(&own.labels));
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.extend(Annotations::of(&own.annotations));
@@ -164,7 +208,10 @@ fn pod_template(
     let security = pod_security(NODE_USER_ID, pod.security_context.clone());
     let has_fs_group = security.fs_group.is_some();
     let own = workload.own.as_ref().map(|own| &own.job);
-    let files = Files::new(desired, job, own, workload.has_server_ca, has_fs_group);
+    let mut files = Files::new(desired, job, own, workload.has_server_ca, has_fs_group);
+    if workload.has_order_file {
+        files.project_order();
+    }
     let account = job.settings.service_account_name.as_ref();
     PodTemplateSpec {
         metadata: Some(metadata),
@@ -187,7 +234,7 @@ fn pod_template(
 }
 
 fn container(desired: &DesiredCluster, workload: &BackupWorkload, files: &Files) -> Container {
-    let (settings, pod) = (&workload.job.settings, &desired.spec.pod_template.spec);
+    let (settings, pod) = (&workload.job.settings, desired.proven_pod());
     let (env, env_from) = environment(desired, workload, files);
     let image = workload.other_image.as_ref();
     let pull_policy = pod.image_pull_policy.as_deref().unwrap_or("IfNotPresent");
@@ -252,10 +299,8 @@ fn environment(
         }));
     }
     if let Some(order) = &workload.order {
-        let mut value = json!(order);
-        value["settings"] = json!(workload.settings_hash(desired));
-        value["receipt"] = json!(workload.receipt);
-        variables.insert("RAFTERY_BACKUP_ORDER".to_owned(), value.to_string());
+        let text = workload.order_text(desired, order);
+        variables.insert("RAFTERY_BACKUP_ORDER".to_owned(), text);
         // The spec may name other hosts, to match its own certificate.
         if order.stores_last_write
             && let Some(urls) = variables.get_mut("ETCDCTL_ENDPOINTS")

@@ -61,25 +61,36 @@ pub(crate) fn mongodb_tls_secret(desired: &DesiredCluster) -> Result<Secret, raf
     })
 }
 
-/// Returns false if the Secret is damaged, has lived two thirds of its time, or precedes a request
-/// for new CAs. One that was restored into another namespace names the wrong host.
-///
-/// Certificates of operators before 0.3 lack the host name without a namespace. Replacing them
-/// restarts MongoDB, so that waits until members need the name.
+/// Returns false if the Secret is unusable, has lived two thirds of its time, or precedes a request
+/// for new CAs.
 pub(crate) fn is_mongodb_tls_current(
     desired: &DesiredCluster,
     secret: &Secret,
     needs_short_name: bool,
     now: SystemTime,
 ) -> bool {
+    let request = desired.tls.rotate_ca.as_ref();
+    request.is_none_or(|time| secret.annotations().get(ROTATED_ANNOTATION) == Some(time))
+        && is_mongodb_tls_usable(desired, secret, needs_short_name, now + LIFETIME / 3)
+}
+
+/// Returns false if the Secret is damaged, or has expired by the time `at`. One that was restored into
+/// another namespace names the wrong host.
+///
+/// Certificates of operators before 0.3 lack the host name without a namespace. Replacing them
+/// restarts MongoDB, so that waits until members need the name.
+pub(crate) fn is_mongodb_tls_usable(
+    desired: &DesiredCluster,
+    secret: &Secret,
+    needs_short_name: bool,
+    at: SystemTime,
+) -> bool {
     let names_hosts = |server: Certificate| {
         server.names_host(&mongodb_host(desired))
             && (!needs_short_name || server.names_host(&managed_mongodb_name(desired.name())))
     };
-    let request = desired.tls.rotate_ca.as_ref();
-    let fresh = |key| certificate(secret, key).filter(|found| now + LIFETIME / 3 < found.not_after);
-    request.is_none_or(|time| secret.annotations().get(ROTATED_ANNOTATION) == Some(time))
-        && fresh(CA_KEY).is_some()
+    let fresh = |key| certificate(secret, key).filter(|found| at < found.not_after);
+    fresh(CA_KEY).is_some()
         && fresh(MONGODB_CLIENT_KEY).is_some()
         && fresh(MONGODB_SERVER_KEY).is_some_and(names_hosts)
 }

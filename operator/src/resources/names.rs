@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, 
 use kube::Resource;
 use serde_json::json;
 
-use crate::api::{Annotations, DesiredCluster, Labels, RaftCluster};
+use crate::api::{Annotations, DesiredCluster, Labels, Metadata, RaftCluster};
 
 /// Every object of a RaftCluster has this label, with the name of the RaftCluster.
 pub(crate) const LABEL_CLUSTER: &str = "raftery.dev/cluster";
@@ -40,6 +40,10 @@ pub(super) const RENDERED_ANNOTATION: &str = "raftery.dev/rendered";
 pub(crate) const BACKUP_URL_ANNOTATION: &str = "raftery.dev/backup-url";
 /// On the Deployment of the backup: the hash of what a restore takes from `spec.backup`.
 pub(crate) const OWN_BACKUP_HASH_ANNOTATION: &str = "raftery.dev/own-backup-hash";
+/// On the pod of the backup: an order that it takes without a restart.
+pub(crate) const ORDER_ANNOTATION: &str = "raftery.dev/backup-order";
+/// On the same pod: how often its container had restarted when it got that order.
+pub(crate) const ORDER_RESTARTS_ANNOTATION: &str = "raftery.dev/restarts-before-order";
 /// Without it, the cluster autoscaler keeps every Kubernetes node that has a pod with an emptyDir.
 pub(super) const SAFE_TO_EVICT_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// Argo CD's options for an object, separated by commas.
@@ -222,9 +226,18 @@ pub(super) fn object_labels(name: &str, component: &str) -> BTreeMap<String, Str
     labels
 }
 
-/// Returns the labels and annotations that all objects of a component have, including its pods.
+/// Returns the labels and annotations that all objects of a component have.
 pub(super) fn pod_metadata(desired: &DesiredCluster, component: &str) -> ObjectMeta {
-    let inherited = desired.spec.inherited_metadata.clone().unwrap_or_default();
+    inherit(desired, desired.spec.inherited_metadata.as_ref(), component)
+}
+
+/// Returns the labels and annotations of a pod that only takes what the members have proven.
+pub(super) fn proven_pod_metadata(desired: &DesiredCluster, component: &str) -> ObjectMeta {
+    inherit(desired, desired.proven_metadata(), component)
+}
+
+fn inherit(desired: &DesiredCluster, inherited: Option<&Metadata>, component: &str) -> ObjectMeta {
+    let inherited = inherited.cloned().unwrap_or_default();
     let mut labels = Labels::of(&inherited.labels);
     labels.extend(object_labels(desired.name(), component));
     ObjectMeta {

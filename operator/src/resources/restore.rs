@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PodSpec, Service};
 use kube::ResourceExt;
 use raftery_plan::Notes;
-use raftery_plan::restore::{Note, Reset};
+use raftery_plan::restore::{Attempt, Note, Reset};
 use serde_json::json;
 
 use super::names::FENCED_PORT;
@@ -20,6 +20,9 @@ use crate::template::Template;
 /// The client Service has a copy of the note here, which outlasts the loss of the status.
 const NOTE_ANNOTATION: &str = "raftery.dev/restoring";
 const RESET_ANNOTATION: &str = "raftery.dev/resetting";
+const ATTEMPT_ANNOTATION: &str = "raftery.dev/restore-attempt";
+/// No pod has this label. The write that abandons an attempt therefore also cuts off its clients.
+const ABANDONED_LABEL: &str = "raftery.dev/abandoned";
 /// A node that does not know it exits, and therefore never serves the old data.
 const RESET_FLAG: &str = "--reset-data-of=";
 /// It overrides the configuration file.
@@ -60,6 +63,15 @@ pub(crate) fn with_notes(notes: &Notes, mut service: Service) -> Service {
     if let Some(reset) = &notes.reset {
         (service.annotations_mut()).insert(RESET_ANNOTATION.to_owned(), json!(reset).to_string());
     }
+    if let Some(attempt) = &notes.attempt {
+        (service.annotations_mut())
+            .insert(ATTEMPT_ANNOTATION.to_owned(), json!(attempt).to_string());
+        if attempt.is_abandoned() {
+            let selector = &mut service.spec.get_or_insert_default().selector;
+            (selector.get_or_insert_default())
+                .insert(ABANDONED_LABEL.to_owned(), "true".to_owned());
+        }
+    }
     if notes.restore.as_ref().is_some_and(Note::is_fenced) {
         let ports = &mut service.spec.get_or_insert_default().ports;
         ports
@@ -75,6 +87,10 @@ pub(crate) fn note_of(service: &Service) -> Option<Note> {
 
 pub(crate) fn reset_of(service: &Service) -> Option<Reset> {
     serde_json::from_str(service.annotations().get(RESET_ANNOTATION)?).ok()
+}
+
+pub(crate) fn attempt_of(service: &Service) -> Option<Attempt> {
+    serde_json::from_str(service.annotations().get(ATTEMPT_ANNOTATION)?).ok()
 }
 
 fn reset_argument(reset: &Reset) -> String {

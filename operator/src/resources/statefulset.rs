@@ -93,6 +93,12 @@ pub(super) fn with_template_hash(
     set
 }
 
+/// Returns whether writing a StatefulSet or Deployment with the same inputs leaves its pods running.
+pub(crate) fn is_rendered_alike<K: ResourceExt>(wanted: &K, live: &K) -> bool {
+    let [wanted, live] = [wanted, live].map(|it| it.annotations().get(RENDERED_ANNOTATION));
+    live.is_none() || wanted == live
+}
+
 /// Returns the template for the members' claims. `grown_bytes` replaces the size of the spec.
 pub(crate) fn claim_template(
     desired: &DesiredCluster,

@@ -3,6 +3,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use raftery_status::names::conditions::{BACKUP_CURRENT, RECONCILING, STALLED};
+use raftery_status::names::reasons::POD_FAILING;
 
 use super::backup_stopped;
 use super::conditions::ConditionValue;
@@ -16,7 +18,6 @@ use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupPodState, BackupReport, ObservedBackup, Snapshot};
 use crate::resources::{BACKUP_PORT, BackupWorkload, backup_name};
 
-pub(crate) const BACKUP_CURRENT: &str = "BackupCurrent";
 const MEMBERS_RESTARTING: &str = "MembersRestarting";
 
 /// The time for a new pod to serve, and for the backup to reconnect and make progress.
@@ -97,7 +98,13 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             )
         }
         BackupPlan::Wait(message) => starting(message),
-        BackupPlan::Run(workload) => of_pod(inputs, seen, workload),
+        BackupPlan::Run(workload) => {
+            let mut value = of_pod(inputs, seen, workload);
+            if let Some(why) = &inputs.backup.held {
+                value.warn(why);
+            }
+            value
+        }
     })
 }
 
@@ -125,9 +132,10 @@ pub(crate) fn restore_problem(
         reason: "RestoreFailing",
         summary: known.message.clone(),
         advice: format!(
-            "The restore continues once the cause is gone; follow it with `kubectl raftery status {} -n {}`.{fixed_target}",
-            desired.name(),
-            desired.namespace()
+            "The restore continues once the cause is gone; follow it with {}.{fixed_target}",
+            desired
+                .goal
+                .kubectl(&format!("raftery status {}", desired.name()))
         ),
         stalls: true,
     })
@@ -164,10 +172,7 @@ pub(super) fn clear_numbers(status: &mut RaftClusterStatus) {
     }
     if (status.condition(BACKUP_CURRENT)).is_some_and(|known| known.status == "False") {
         for condition in &mut status.conditions {
-            if matches!(
-                &*condition.type_,
-                BACKUP_CURRENT | "Stalled" | "Reconciling"
-            ) {
+            if matches!(&*condition.type_, BACKUP_CURRENT | STALLED | RECONCILING) {
                 let words = condition.message.split_whitespace();
                 condition.message = words
                     .filter(|it| !it.contains(|c: char| c.is_ascii_digit()))
@@ -183,8 +188,9 @@ fn of_pod(
     workload: &BackupWorkload,
 ) -> ConditionValue {
     let (desired, hash) = (inputs.desired, workload.hash(inputs.desired));
-    let (deployment, namespace) = (backup_name(desired.name()), desired.namespace());
-    let Some(pod) = seen.pod.as_ref().filter(|pod| pod.template == hash) else {
+    let deployment = backup_name(desired.name());
+    let is_held = inputs.backup.held.is_some();
+    let Some(pod) = (seen.pod.as_ref()).filter(|pod| is_held || pod.template == hash) else {
         return match seen.creation_failure() {
             _ if inputs.plan.workload.is_none() => ConditionValue::unknown(
                 "Paused",
@@ -193,9 +199,12 @@ fn of_pod(
                 ),
             ),
             Some(why) => ConditionValue::no(
-                "PodFailing",
+                POD_FAILING,
                 format!(
-                    "the pod cannot be created: {why}. See `kubectl describe deployment {deployment} -n {namespace}`."
+                    "the pod cannot be created: {why}. See {}.",
+                    desired
+                        .goal
+                        .kubectl(&format!("describe deployment {deployment}"))
                 ),
             ),
             None => ConditionValue::unknown(
@@ -210,30 +219,39 @@ fn of_pod(
             ConditionValue::unknown("Starting", format!("pod {name} is starting"))
         }
         BackupPodState::Failing(why) => ConditionValue::no(
-            "PodFailing",
+            POD_FAILING,
             format!(
-                "pod {name} does not run: {}. See `kubectl describe pod {name} -n {namespace}`.",
-                with_fields(desired, &workload.job, why)
+                "pod {name} does not run: {}. See {}.",
+                with_fields(desired, &workload.job, why),
+                desired.goal.kubectl(&format!("describe pod {name}"))
             ),
         ),
         BackupPodState::Silent(why) => ConditionValue::unknown(
             "NoContact",
             format!(
                 "pod {name} gives no status: {why}. Check that port {BACKUP_PORT} admits the operator \
-                 with `kubectl describe networkpolicies -n {namespace}`."
+                 with {}.",
+                desired.goal.kubectl("describe networkpolicies")
             ),
         ),
-        BackupPodState::Reports(report) => of_report(inputs, &workload.job, report),
+        BackupPodState::Reports(report) => {
+            let url = pod.url.as_ref().unwrap_or(&workload.job.url);
+            of_report(inputs, &workload.job, url, report)
+        }
     }
 }
 
-fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) -> ConditionValue {
-    let (desired, url) = (inputs.desired, &job.url);
-    let logs = format!(
-        "`kubectl logs deployment/{} -n {}`",
-        backup_name(desired.name()),
-        desired.namespace()
-    );
+/// `url` is that of the pod, which differs from the job's while a change is held.
+fn of_report(
+    inputs: &StatusInputs<'_>,
+    job: &BackupJob,
+    url: &str,
+    report: &BackupReport,
+) -> ConditionValue {
+    let desired = inputs.desired;
+    let logs = desired
+        .goal
+        .kubectl(&format!("logs deployment/{}", backup_name(desired.name())));
     if let Some(fork) = &report.fork {
         let mut message = describe_fork(desired, url, report.history.as_deref(), fork);
         // One of the errors is the fork.
@@ -254,6 +272,7 @@ fn of_report(inputs: &StatusInputs<'_>, job: &BackupJob, report: &BackupReport) 
                 .take(ERRORS_MAX)
                 .map(|it| with_fields(desired, job, it)),
         );
+        // The text of the errors only adds a sentence of advice. It decides neither the status nor the reason.
         let needs_password = desired.client_access() != ClientAccess::MutualTls
             && inputs.view.auth().is_some_and(|auth| auth.is_enabled)
             && errors.iter().any(|error| error.contains("--user"));
@@ -312,16 +331,16 @@ fn describe_fork(
     } = fork;
     // Until the new history has a base, the pod may still describe the other one.
     let own = own.filter(|own| own != history).unwrap_or("NEW_HISTORY");
-    let (name, namespace) = (desired.name(), desired.namespace());
+    let (goal, name) = (&desired.goal, desired.name());
+    let (pod, url) = (backup_name(name), url.replace('\'', r"'\''"));
     format!(
         "history {history} of the backup has revision {revision}, but the cluster went on from \
          revision {cluster_revision} without it, as after a restore of older volumes. Both are kept \
-         until you choose. To return to the backup's data, run \
-         `kubectl raftery restore {name} --history {history} -n {namespace}`. \
-         To keep the cluster's data, run \
-         `kubectl exec deployment/{} -n {namespace} -- /raftery backup choose '{}' --history {own}`.",
-        backup_name(name),
-        url.replace('\'', r"'\''")
+         until you choose. To return to the backup's data, run {}. To keep the cluster's data, run {}.",
+        goal.kubectl(&format!("raftery restore {name} --history {history}")),
+        goal.kubectl(&format!(
+            "exec deployment/{pod} -- /raftery backup choose '{url}' --history {own}"
+        ))
     )
 }
 

@@ -13,12 +13,14 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
         Some(revision) => format!("the backup has revision {revision}"),
         None => "the backup has no known revision".to_owned(),
     };
+    let (goal, size) = (&inputs.desired.goal, inputs.plan.notes.size.unwrap_or(3));
     let advice = format!(
-        "Keep the volumes. Start the cluster with `kubectl scale raftcluster {} --replicas={} -n {}`, \
-         stop its clients, and stop it again once the backup is current.",
-        inputs.desired.name(),
-        inputs.plan.notes.size.unwrap_or(3),
-        inputs.desired.namespace()
+        "Keep the volumes. Start the cluster with {}, stop its clients, and stop it again once the \
+         backup is current.",
+        goal.kubectl(&format!(
+            "scale raftcluster {} --replicas={size}",
+            goal.name
+        ))
     );
     Some(match stop.outcome(stored) {
         None => ConditionValue::unknown(

@@ -25,10 +25,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         // Advice in the report would stall every cluster whose pods are still starting.
         None if report.state == State::NoContact || inputs.snapshot.tls.is_empty() => format!(
             "{}. Certificates are not renewed for members that the operator cannot reach. If their \
-             pods run, check that port 2382 admits it with `kubectl describe networkpolicies -n {}`; \
+             pods run, check that port 2382 admits it with {}; \
              the policy of a paused or blocked cluster is not updated.",
             report.summary,
-            inputs.desired.namespace()
+            inputs.desired.goal.kubectl("describe networkpolicies")
         ),
         None => report.summary.clone(),
     };

@@ -50,11 +50,11 @@ pub(super) fn is_on_trial(inputs: &StatusInputs<'_>) -> bool {
 
 /// Returns the message for a feature that waits for a higher cluster version, if a trial withholds that.
 pub(super) fn awaiting_trial(inputs: &StatusInputs<'_>) -> Option<String> {
-    let (name, namespace) = (inputs.desired.name(), inputs.desired.namespace());
+    let goal = &inputs.desired.goal;
     is_on_trial(inputs).then(|| {
         format!(
-            "waiting for the end of the trial period after the upgrade; to end it now, run `kubectl raftery \
-             upgrade {name} --finalize -n {namespace}`"
+            "waiting for the end of the trial period after the upgrade; to end it now, run {}",
+            goal.kubectl(&format!("raftery upgrade {} --finalize", goal.name))
         )
     })
 }

@@ -51,6 +51,14 @@ impl ConditionValue {
             message: message.into(),
         }
     }
+
+    /// Adds something that needs a person, but leaves the condition's status as it is.
+    pub(super) fn warn(&mut self, warning: &str) {
+        self.message = format!("{}; {warning}", self.message);
+        if self.is_true == Some(true) {
+            "NeedsAttention".clone_into(&mut self.reason);
+        }
+    }
 }
 
 /// Returns the conditions with these values. A condition keeps its transition time if its status is

@@ -14,7 +14,7 @@ pub(super) fn import(
     };
     let import = leader.identity.import?;
     Some(ImportStatus {
-        phase: phase(leader.identity)?,
+        phase: phase(leader.identity)?.into(),
         revision: import.revision,
         done_bytes: import.done_bytes.try_into().unwrap_or(i64::MAX),
         total_bytes: import.total_bytes.try_into().unwrap_or(i64::MAX),

@@ -23,6 +23,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) mongodb: Option<&'a ObservedMongodb>,
     pub(crate) mongodb_plan: &'a raftery_plan::mongodb::Plan,
     pub(crate) mongodb_problem: Option<Problem>,
+    /// Why a working MongoDB does not get its due restart.
+    pub(crate) mongodb_held: Option<&'a str>,
     pub(crate) backup: &'a BackupInputs,
     pub(crate) backup_problem: Option<Problem>,
     pub(crate) rollout: Option<&'a RolloutStatus>,
@@ -40,6 +42,8 @@ pub(crate) struct BackupInputs {
     pub(crate) may_be_reconnecting: bool,
     /// `None` if the cluster has no backup, or if its objects could not be read.
     pub(crate) planned: Option<(BackupPlan, ObservedBackup)>,
+    /// Why a working pod keeps running although the plan would replace it.
+    pub(crate) held: Option<String>,
 }
 
 impl BackupInputs {

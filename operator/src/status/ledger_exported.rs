@@ -1,6 +1,7 @@
 //! `LedgerExported`: the ledger reaches MongoDB. Absent if no MongoDB is configured.
 
 use raftery_plan::LedgerExport;
+use raftery_status::names::reasons::EXPORTED;
 
 use super::conditions::ConditionValue;
 use super::import;
@@ -16,10 +17,10 @@ const NOTHING_EXPORTED: &str = "MongoDB has not taken any documents yet";
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let mut value = without_warnings(inputs)?;
     for (_, warning) in inputs.mongodb_plan.warnings() {
-        value.message = format!("{}; {warning}", value.message);
-        if value.is_true == Some(true) {
-            "NeedsAttention".clone_into(&mut value.reason);
-        }
+        value.warn(&warning);
+    }
+    if let Some(why) = inputs.mongodb_held {
+        value.warn(why);
     }
     Some(value)
 }
@@ -49,10 +50,13 @@ fn without_warnings(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
                 "MongoDB is not created yet",
             ));
         }
-        let (name, namespace) = (managed_mongodb_name(desired.name()), desired.namespace());
+        let name = managed_mongodb_name(desired.name());
         let message = format!(
             "the password of MongoDB is missing: restore Secret {name}. To start with an empty \
-             database instead, run `kubectl delete pvc/{name} pod/{name}-0 -n {namespace}`"
+             database instead, run {}",
+            desired
+                .goal
+                .kubectl(&format!("delete pvc/{name} pod/{name}-0"))
         );
         return Some(ConditionValue::no("SecretMissing", message));
     }
@@ -112,7 +116,7 @@ fn of_export(
     let warnings: Vec<String> = warning.into_iter().chain(class_note).collect();
     let message = format!("the leader exports the ledger to MongoDB{lost}");
     if warnings.is_empty() {
-        return ConditionValue::yes("Exported", message);
+        return ConditionValue::yes(EXPORTED, message);
     }
     let message = format!("{message}, but {}", warnings.join("; "));
     ConditionValue::yes("NeedsAttention", message)
@@ -121,12 +125,15 @@ fn of_export(
 fn class_note(desired: &DesiredCluster, mongodb: &ObservedMongodb) -> Option<String> {
     let (managed, claim) = (desired.spec.ledger.managed()?, mongodb.claim.as_ref()?);
     let class = managed.storage.storage_class_name.as_ref()?;
-    let (name, namespace) = (managed_mongodb_name(desired.name()), desired.namespace());
+    let name = managed_mongodb_name(desired.name());
     has_other_class(claim, managed).then(|| {
         format!(
             "its volume cannot move to the storage class {class}. Restore the former \
              spec.ledger.mongodb.managed.storage.storageClassName, or start with an empty \
-             database: `kubectl delete pvc/{name} pod/{name}-0 -n {namespace}`"
+             database: {}",
+            desired
+                .goal
+                .kubectl(&format!("delete pvc/{name} pod/{name}-0"))
         )
     })
 }

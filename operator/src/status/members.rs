@@ -43,8 +43,8 @@ pub(super) fn member_status(
         name: inputs.desired.goal.pod_name(ordinal),
         id,
         ordinal: ordinal.cast_signed(),
-        role,
-        phase,
+        role: role.into(),
+        phase: phase.into(),
         phase_since: known
             .filter(|known| known.phase == phase)
             .and_then(|known| known.phase_since.clone()),
@@ -147,7 +147,10 @@ fn shedding_status(shedding: Shedding) -> SheddingStatus {
             format!("clients wait {delay:.1?} at this member, and {usual:.1?} at the others"),
         ),
     };
-    SheddingStatus { reason, message }
+    SheddingStatus {
+        reason: reason.into(),
+        message,
+    }
 }
 
 fn slow_status(slowness: &Slowness) -> Option<SlowStatus> {
@@ -233,6 +236,7 @@ mod tests {
             mongodb: None,
             mongodb_plan: &Default::default(),
             mongodb_problem: None,
+            mongodb_held: None,
             backup: &crate::status::inputs::BackupInputs::default(),
             backup_problem: None,
             monitoring: None,
@@ -255,7 +259,7 @@ mod tests {
         let later = status_with(&model, model.observe(), model.notes.clone(), &first);
         assert_eq!(later.leader_since, began);
         assert_eq!(later.members[0].phase_since, began);
-        (first.term, first.members[0].phase) = (None, MemberPhase::Joining);
+        (first.term, first.members[0].phase) = (None, MemberPhase::Joining.into());
         let changed = status_with(&model, model.observe(), model.notes.clone(), &first);
         assert_eq!(changed.leader_since, now);
         assert_eq!(changed.members[0].phase_since, now);

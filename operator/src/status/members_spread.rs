@@ -1,6 +1,7 @@
 //! `MembersSpread` and `ZonesSpread`: the quorum survives the loss of any one Kubernetes node, or zone.
 
 use raftery_plan::{Domain, Spec};
+use raftery_status::names::reasons::{SHARED_NODE, SHARED_ZONE, TOO_FEW_MEMBERS};
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
@@ -10,7 +11,7 @@ pub(super) fn condition(voters: &[&MemberStatus], goal: &Spec) -> ConditionValue
     let size = voters.len();
     if size < 3 {
         return ConditionValue::unknown(
-            "TooFewMembers",
+            TOO_FEW_MEMBERS,
             "fewer than three voters tolerate no failure",
         );
     }
@@ -23,7 +24,7 @@ pub(super) fn condition(voters: &[&MemberStatus], goal: &Spec) -> ConditionValue
                  cause a loss of quorum. {}",
                 advise(goal, size, "Kubernetes node", &voter.name)
             );
-            return ConditionValue::no("SharedNode", message);
+            return ConditionValue::no(SHARED_NODE, message);
         }
     }
     if nodes().count() < size {
@@ -82,15 +83,17 @@ pub(super) fn zones(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
         counts[zone],
         advise(goal, size, "zone", &goal.pod_name(ordinal))
     );
-    Some(ConditionValue::no("SharedZone", message))
+    Some(ConditionValue::no(SHARED_ZONE, message))
 }
 
 fn advise(goal: &Spec, voters: usize, domain: &str, pod: &str) -> String {
     if voters != goal.replicas as usize {
-        return "The membership is still changing".to_owned();
+        let plan = goal.kubectl(&format!("raftery plan {}", goal.name));
+        return format!("The membership is still changing; see {plan}");
     }
     format!(
-        "Once another {domain} has room, move a member there with `kubectl raftery replace {pod} -n {}`",
-        goal.namespace
+        "Once another {domain} has room, the operator restores an earlier spread. If it starts no \
+         move, run {}",
+        goal.kubectl(&format!("raftery replace {pod}"))
     )
 }

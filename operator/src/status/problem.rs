@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
+use raftery_plan::kubectl;
+
 use crate::error::{Error, ErrorClass, format_error_chain};
 
 /// An error that lasts this long probably needs a person.
@@ -26,7 +28,8 @@ impl Problem {
             reason: "InvalidSpec",
             summary: why.to_string(),
             advice: format!(
-                "Correct the spec with `kubectl edit raftcluster {name} -n {namespace}`."
+                "Correct the spec with {}.",
+                kubectl(namespace, &format!("edit raftcluster {name}"))
             ),
             stalls: true,
         }
@@ -36,7 +39,10 @@ impl Problem {
         Self {
             reason: "NameTaken",
             summary: object.to_string(),
-            advice: format!("Find its owner with `kubectl describe pods,pvc -n {namespace}`."),
+            advice: format!(
+                "Find its owner with {}.",
+                kubectl(namespace, "describe pods,pvc")
+            ),
             stalls: true,
         }
     }
@@ -45,7 +51,8 @@ impl Problem {
         Self {
             advice: format!(
                 "The cluster runs without its own NetworkPolicy, so spec.network has no effect. \
-                 Rename the other one; see `kubectl get networkpolicies -n {namespace}`."
+                 Rename the other one; see {}.",
+                kubectl(namespace, "get networkpolicies")
             ),
             ..Self::name_taken(namespace, object)
         }
@@ -58,8 +65,8 @@ impl Problem {
                 "{field}: Secret {name} has a malformed certificate or key, or they do not match"
             ),
             advice: format!(
-                "Pods cannot start with it, so rollouts wait. Correct the Secret; see \
-                 `kubectl describe secret {name} -n {namespace}`."
+                "Pods cannot start with it, so rollouts wait. Correct the Secret; see {}.",
+                kubectl(namespace, &format!("describe secret {name}"))
             ),
             stalls: true,
         }
@@ -70,8 +77,8 @@ impl Problem {
             reason: "SecretMissing",
             summary: format!("{field}: {what}"),
             advice: format!(
-                "Pods cannot start without it. Create or complete the Secret; see \
-                 `kubectl get secrets -n {namespace}`."
+                "Pods cannot start without it. Create or complete the Secret; see {}.",
+                kubectl(namespace, "get secrets")
             ),
             stalls: true,
         }

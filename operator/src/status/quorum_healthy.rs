@@ -1,5 +1,7 @@
 //! `QuorumHealthy`: a leader is in contact with a quorum.
 
+use raftery_status::names::reasons::SOME_VOTERS_UNRESPONSIVE;
+
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 
@@ -28,6 +30,6 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
             "a quorum responds to the leader, but not {}",
             unresponsive.join(", ")
         );
-        ConditionValue::yes("SomeVotersUnresponsive", message)
+        ConditionValue::yes(SOME_VOTERS_UNRESPONSIVE, message)
     }
 }

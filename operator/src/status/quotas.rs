@@ -2,6 +2,7 @@
 //! write, and not everybody who may read the status may know the keys.
 
 use raftery_plan::quotas::{Level, Plan};
+use raftery_status::names::reasons::{PREFIX_FULL, PREFIX_NEARLY_FULL};
 
 use super::cluster_version::awaiting_trial;
 use super::conditions::ConditionValue;
@@ -31,8 +32,7 @@ pub(super) fn levels(
 
 pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let desired = inputs.desired;
-    let (name, namespace) = (desired.name(), desired.namespace());
-    let edit = format!("`kubectl edit raftcluster {name} -n {namespace}`");
+    let edit = desired.goal.edit_command();
     let plan = (inputs.snapshot).plan_quotas(desired, inputs.view, inputs.plan);
     let mut members = inputs.view.identities();
     let all_support_quotas = members.all(|(at, _)| inputs.snapshot.quotas.contains_key(&at));
@@ -64,11 +64,13 @@ pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 }
 
 pub(super) fn fit(inputs: &StatusInputs<'_>, levels: &QuotasStatus) -> ConditionValue {
-    let (name, namespace) = (inputs.desired.name(), inputs.desired.namespace());
+    let goal = &inputs.desired.goal;
+    let list = goal.kubectl(&format!("raftery quota list --cluster {}", goal.name));
+    let edit = goal.edit_command();
     let warning = |reason, threshold, rules: &[String]| {
         let message = format!(
-            "a prefix has reached {threshold} in these rules: {}. Find it with `kubectl raftery quota list \
-             --cluster {name} -n {namespace}`, then delete keys or raise the limit in spec.quotas.",
+            "a prefix has reached {threshold} in these rules: {}. Find it with {list}, \
+             then delete keys or raise the limit in spec.quotas with {edit}.",
             rules.join(", ")
         );
         ConditionValue::no(reason, message)
@@ -76,9 +78,9 @@ pub(super) fn fit(inputs: &StatusInputs<'_>, levels: &QuotasStatus) -> Condition
     if inputs.view.leader.is_none() {
         no_leader()
     } else if !levels.full.is_empty() {
-        warning("PrefixFull", "its quota", &levels.full)
+        warning(PREFIX_FULL, "its quota", &levels.full)
     } else if !levels.nearly_full.is_empty() {
-        warning("PrefixNearlyFull", "80 % of its quota", &levels.nearly_full)
+        warning(PREFIX_NEARLY_FULL, "80 % of its quota", &levels.nearly_full)
     } else if let Some(message) = inputs.snapshot.quotas_overcommitment(inputs.view) {
         ConditionValue::yes("Overcommitted", message)
     } else {

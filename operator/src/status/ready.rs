@@ -2,6 +2,10 @@
 //! of them leads, no alarm refuses writes, and authentication is on if the spec says so.
 //! The states of MongoDB and of the backup do not matter.
 
+use raftery_status::names::reasons::{
+    POD_NOT_READY, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, WRONG_SIZE,
+};
+
 use super::conditions::ConditionValue;
 use super::import;
 use super::inputs::StatusInputs;
@@ -55,13 +59,13 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         } else {
             "the last change of the spec is being rolled back"
         };
-        return ConditionValue::no("RolloutFailed", message);
+        return ConditionValue::no(ROLLOUT_FAILED, message);
     }
     if voters.iter().any(|placed| is_outdated(placed.ordinal)) {
         if let Some(message) = super::rollout::summary(inputs) {
-            return ConditionValue::no("RolloutQueued", message);
+            return ConditionValue::no(ROLLOUT_QUEUED, message);
         }
-        return ConditionValue::no("RollingOut", "not all pods match the spec yet");
+        return ConditionValue::no(ROLLING_OUT, "not all pods match the spec yet");
     }
     if let Some(placed) = voters.iter().find(|placed| view.has_other_class(**placed)) {
         let name = &placed.member.name;
@@ -76,7 +80,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     }
     if voters.len() != wanted as usize {
         let message = format!("{} voting members, {wanted} desired", voters.len());
-        return ConditionValue::no("WrongSize", message);
+        return ConditionValue::no(WRONG_SIZE, message);
     }
     let unready = voters.iter().find(|placed| {
         !view
@@ -85,7 +89,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     });
     if let Some(placed) = unready {
         let name = &placed.member.name;
-        return ConditionValue::no("PodNotReady", format!("pod {name} is not ready"));
+        return ConditionValue::no(POD_NOT_READY, format!("pod {name} is not ready"));
     }
     ConditionValue::yes("AllMembersReady", "all members vote and are ready")
 }

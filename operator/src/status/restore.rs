@@ -23,7 +23,7 @@ pub(super) fn status(
     });
     Some(RestoreStatus {
         request: note.request.key.clone(),
-        phase: phase(note),
+        phase: phase(note).into(),
         message: note.summary(),
         progress: progress(
             inputs,
@@ -54,7 +54,14 @@ pub(super) fn status(
 /// Returns the value of `Ready` and `Writable` while clients are locked out. Fenced pods are ready.
 pub(super) fn closed(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let message = "a restore in place is locking clients out; see status.restore";
-    (inputs.view.is_closed_for_restore()).then(|| ConditionValue::no("Restoring", message))
+    let seen = &inputs.snapshot.observed;
+    let mut open = (seen.ordinals.iter()).filter(|(at, _)| !seen.restore.fenced_pods.contains(at));
+    // A pod keeps its fence for as long as its successor would be refused. The others serve.
+    let serves = inputs.plan.stalled.is_some()
+        && !inputs.plan.notes.restore.iter().any(Note::is_under_way)
+        && open.any(|(_, it)| it.pod.as_ref().is_some_and(|pod| pod.ready));
+    (inputs.view.is_closed_for_restore() && !serves)
+        .then(|| ConditionValue::no("Restoring", message))
 }
 
 fn phase(note: &Note) -> RestorePhase {

@@ -15,10 +15,11 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let desired = inputs.desired;
     let failed = |reason, why: &str| {
         let message = format!(
-            "{why}. To keep the present data, remove the annotation from the manifest, or run \
-             `kubectl annotate raftcluster {} raftery.dev/restore- -n {}`.",
-            desired.name(),
-            desired.namespace()
+            "{why}. To keep the present data, remove the annotation from the manifest, or run {}.",
+            desired.goal.kubectl(&format!(
+                "annotate raftcluster {} raftery.dev/restore-",
+                desired.name()
+            ))
         );
         Some(ConditionValue::no(reason, message))
     };

@@ -20,9 +20,9 @@ pub(super) fn advise(inputs: &StatusInputs<'_>, advice: String) -> String {
         return advice;
     }
     let goal = &inputs.desired.goal;
-    format!(
-        "{advice} To roll out this change at once, run `kubectl annotate --overwrite raftcluster {} \
-         {SKIP_QUEUE_ANNOTATION}={} -n {}`.",
-        goal.name, goal.generation, goal.namespace
-    )
+    let skip = goal.kubectl(&format!(
+        "annotate --overwrite raftcluster {} {SKIP_QUEUE_ANNOTATION}={}",
+        goal.name, goal.generation
+    ));
+    format!("{advice} To roll out this change at once, run {skip}.")
 }

@@ -66,6 +66,7 @@ pub(super) fn status_for(
         mongodb: Some(&mongodb),
         mongodb_plan: &Default::default(),
         mongodb_problem: None,
+        mongodb_held: None,
         backup: &BackupInputs::default(),
         backup_problem: None,
         monitoring: None,
@@ -501,4 +502,33 @@ fn a_queued_cluster_names_the_holders_and_never_stalls() {
     assert_eq!(reason(&status, "Stalled").0, "False");
     assert!(status.plan.unwrap().ends_with("shop/a, shop/b"));
     assert!(status.advice.unwrap().contains("raftery.dev/skip-queue="));
+}
+
+#[test]
+fn the_planner_spells_reasons_as_their_readers_do() {
+    use raftery_plan::Obstacle;
+    use raftery_status::names::reasons::{QUORUM_LOST, ROLLOUT_FAILED, ROTATING_CA};
+    assert_eq!(Obstacle::QuorumLost.name(), QUORUM_LOST);
+    assert_eq!(Obstacle::RolloutFailed.name(), ROLLOUT_FAILED);
+    assert_eq!(format!("{:?}", State::RotatingCA), ROTATING_CA);
+}
+
+#[test]
+fn members_and_alarms_of_newer_operators_are_not_written_back() {
+    let known = json!({"id": "a", "ordinal": 0, "phase": "Joining", "ready": false});
+    let with = |field: &str, value: serde_json::Value| {
+        let mut member = known.clone();
+        member[field] = value;
+        member
+    };
+    let members = [
+        with("phase", json!("Newer")),
+        with("role", json!("Newer")),
+        with("shedding", json!({"reason": "Newer", "message": ""})),
+        known.clone(),
+    ];
+    let stored = json!({"members": members, "alarms": [{"type": "NEWER"}, {"type": "NOSPACE"}]});
+    let status: RaftClusterStatus = serde_json::from_value(stored).unwrap();
+    assert_eq!(json!(status.members), json!([known]));
+    assert_eq!(json!(status.alarms), json!([{"type": "NOSPACE"}]));
 }

@@ -3,11 +3,13 @@
 
 use kube::ResourceExt;
 use raftery_plan::{Alarm, ClusterView, Disk, Space, format_bytes};
+use raftery_status::names::reasons::MEMORY_NEARLY_FULL;
 
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
-use crate::api::status::{AlarmStatus, AlarmType, StorageStatus};
-use crate::api::{QUOTA_BYTES_DEFAULT, fitting_quota, largest_quota};
+use crate::api::{
+    AlarmStatus, AlarmType, QUOTA_BYTES_DEFAULT, StorageStatus, fitting_quota, largest_quota,
+};
 use crate::observe::grown_bytes;
 
 /// Members compact before the data reaches this part of the quota, if that frees enough.
@@ -51,7 +53,7 @@ pub(super) fn alarms(view: &ClusterView<'_>, previous: &[AlarmStatus]) -> Vec<Al
         let mut members = view.members.iter().map(|placed| placed.member);
         let member = members.find(|member| Some(member.id) == id);
         AlarmStatus {
-            type_,
+            type_: type_.into(),
             member: member.map(|member| member.name.clone()),
         }
     };
@@ -64,10 +66,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         .or_else(|| find_large_quota(inputs))
         .or_else(|| find_larger_volume(inputs));
     let goal = &inputs.desired.goal;
-    let edit = format!(
-        "`kubectl edit raftcluster {} -n {}`",
-        goal.name, goal.namespace
-    );
+    let edit = goal.edit_command();
     // A growth that fails is the cause of the other warnings, but a full volume is more urgent.
     if let Some((reason, message)) = inputs.view.growth_warning()
         && !matches!(warning, Some(("DiskFull", _)))
@@ -123,7 +122,7 @@ fn find_memory_pressure(view: &ClusterView<'_>) -> Option<Warning> {
     let message = format!(
         "the keys have nearly reached the memory limit of {limit}. {raise} spec.resources.limits.memory"
     );
-    Some(("MemoryNearlyFull", message))
+    Some((MEMORY_NEARLY_FULL, message))
 }
 
 fn find_large_quota(inputs: &StatusInputs<'_>) -> Option<Warning> {

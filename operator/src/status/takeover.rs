@@ -2,6 +2,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::takeover::{Phase, Plan};
+use raftery_status::names::conditions::{QUORUM_HEALTHY, READY, RECONCILING, STALLED, WRITABLE};
 
 use super::conditions::{ConditionValue, merge_conditions};
 use super::problem::Problem;
@@ -41,11 +42,11 @@ pub(crate) fn status_of_takeover(
     };
     let unknown = || ConditionValue::unknown(reason, "the operator does not observe old members");
     let values = [
-        ("Ready", ConditionValue::no(reason, summary)),
-        ("Writable", unknown()),
-        ("Reconciling", reconciling),
-        ("Stalled", stalled),
-        ("QuorumHealthy", unknown()),
+        (READY, ConditionValue::no(reason, summary)),
+        (WRITABLE, unknown()),
+        (RECONCILING, reconciling),
+        (STALLED, stalled),
+        (QUORUM_HEALTHY, unknown()),
     ];
     RaftClusterStatus {
         observed_generation: Some(generation),

@@ -64,7 +64,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 
 /// Returns what a person must correct. The other users work meanwhile.
 pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
-    let (name, namespace) = (inputs.desired.name(), inputs.desired.namespace());
+    let goal = &inputs.desired.goal;
     let users = inputs.users;
     let fields = match inputs.desired.spec.image {
         Some(_) => "spec.image and spec.version",
@@ -78,14 +78,18 @@ pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
                 users.version
             ),
             format!(
-                "Set {fields} to 0.6.0 or later with `kubectl edit raftcluster {name} -n {namespace}`."
+                "Set {fields} to 0.6.0 or later with {}.",
+                goal.edit_command()
             ),
         )
     } else if !users.passwords.unusable.is_empty() {
         (
             "PasswordMissing",
             users.passwords.unusable.join("; "),
-            format!("Create or correct the Secret; see `kubectl get secrets -n {namespace}`."),
+            format!(
+                "Create or correct the Secret; see {}.",
+                goal.kubectl("get secrets")
+            ),
         )
     } else {
         let summary = secrets(inputs).find_map(|(user, secret)| match secret {
@@ -94,8 +98,7 @@ pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
                 None
             }
         })?;
-        let advice =
-            format!("Or rename the user with `kubectl edit raftcluster {name} -n {namespace}`.");
+        let advice = format!("Or rename the user with {}.", goal.edit_command());
         ("NameTaken", summary, advice)
     };
     Some(Problem {

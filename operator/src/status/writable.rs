@@ -31,7 +31,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         }
         Some(leader) if leader.open && leader.space.is_none() => ConditionValue::unknown(
             "NotReported",
-            "members older than 0.3.0 do not report alarms; see `etcdctl alarm list`",
+            format!(
+                "members older than 0.3.0 do not report alarms; see {}",
+                inputs.view.etcdctl("alarm list")
+            ),
         ),
         Some(leader) if leader.open => {
             ConditionValue::yes("Writable", "there is a leader, and it accepts writes")

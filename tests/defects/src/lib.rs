@@ -18,6 +18,7 @@ macro_rules! defects {
         quotas { $($(#[$quotas_doc:meta])* $quotas:ident,)* }
         scarce { $($(#[$scarce_doc:meta])* $scarce:ident,)* }
         zoned { $($(#[$zoned_doc:meta])* $zoned:ident,)* }
+        admission { $($(#[$admission_doc:meta])* $admission:ident,)* }
         planner { $($(#[$planner_doc:meta])* $planner:ident,)* }
         backup { $($(#[$backup_doc:meta])* $backup:ident,)* }
     ) => {
@@ -30,6 +31,7 @@ macro_rules! defects {
             $($(#[$quotas_doc])* $quotas,)*
             $($(#[$scarce_doc])* $scarce,)*
             $($(#[$zoned_doc])* $zoned,)*
+            $($(#[$admission_doc])* $admission,)*
             $($(#[$planner_doc])* $planner,)*
             $($(#[$backup_doc])* $backup,)*
         }
@@ -47,6 +49,8 @@ macro_rules! defects {
             pub const SCARCE: &[Self] = &[$(Self::$scarce),*];
             /// The defects that the planner's walks in zones must detect.
             pub const ZONED: &[Self] = &[$(Self::$zoned),*];
+            /// The defects that the planner's walks with admission must detect.
+            pub const ADMISSION: &[Self] = &[$(Self::$admission),*];
             /// The defects that the planner's random walks must detect.
             pub const PLANNER: &[Self] = &[$(Self::$planner),*];
             /// The defects that the walks of a backup must detect.
@@ -317,6 +321,37 @@ defects! { node {
     KeepDisplacingPod,
     /// A healthy cluster with a temporary member keeps waiting for its missing ordinal.
     StallWithoutRoom,
+    /// A learner votes although the member that would restore the spread may never come.
+    PromoteWithoutFollower,
+    /// A member stays although its volume reaches no node that the new template selects.
+    StayOutsidePool,
+} admission {
+    /// A member is restarted although its successor would be refused.
+    StopDespiteRefusal,
+    /// A member is restarted although taints keep its successor from its volume.
+    StopOnTaintedNode,
+    /// A quota must have room for a pod and its successor at once.
+    CountRunningPod,
+    /// A refused dry run also keeps a broken pod from being recreated.
+    WithholdRepair,
+    /// A pod that Kubernetes refuses never gets the corrected template.
+    KeepRefusedTemplate,
+    /// A restore restarts all members at once.
+    NoTrialRestart,
+    /// A restore ignores what has changed during its trial restart.
+    NoCheckAfterTrial,
+    /// A restore ignores taints.
+    RestoreOnTaintedNodes,
+    /// A restore restarts the backup before it looks at the dry run.
+    OrderDespiteRefusal,
+    /// A move ignores the limit across clusters.
+    MoveWithoutSlot,
+    /// A move copies a volume that could follow its pod.
+    CopyInsteadOfRestart,
+    /// Printed commands lack their namespace.
+    OmitNamespace,
+    /// The command that should end a held scale-up repeats the size of the spec.
+    AdviseSameSize,
 } planner {
     /// A disk is wiped if the leader does not list its member.
     WipeUnlisted,
@@ -394,6 +429,10 @@ defects! { node {
     EraseUnchecked,
     /// The order to erase the old data ends with the restore, although a member has missed it.
     ForgetAbsentMember,
+    /// A restore without a quorum begins again although its cluster may have opened.
+    AbandonReleasedRestore,
+    /// A restored cluster opens before the client Service has recorded that it may.
+    OpenBeforeRelease,
     /// Pods get the order to erase their data as soon as they are fenced.
     ResetBeforeLastWrite,
     /// A request for a restore also counts for a later lineage.
@@ -454,6 +493,7 @@ pub fn selected(defects: &[Defect]) -> Vec<Defect> {
             .chain(Defect::QUOTAS)
             .chain(Defect::SCARCE)
             .chain(Defect::ZONED)
+            .chain(Defect::ADMISSION)
             .chain(Defect::PLANNER)
             .chain(Defect::BACKUP)
             .copied();

@@ -20,7 +20,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct ApiServer {
     directory: PathBuf,
     access: Access,
-    _process: Process,
+    command: Command,
+    process: Process,
 }
 
 impl ApiServer {
@@ -58,13 +59,27 @@ impl ApiServer {
         let server = Self {
             directory,
             access,
-            _process: process,
+            command,
+            process,
         };
+        server.wait_until_ready().await?;
+        Ok(server)
+    }
+
+    /// Kills the server, and starts it again at the same address.
+    pub async fn restart(&mut self) -> Result<()> {
+        self.process.kill()?;
+        let log = self.directory.join("log");
+        self.process = Process::start("kube-apiserver", &self.command, &log)?;
+        self.wait_until_ready().await
+    }
+
+    async fn wait_until_ready(&self) -> Result<()> {
         wait::until("the API server is ready", START_TIMEOUT, async || {
-            run(&mut server.kubectl(&["get", "namespace", "default"])?.into()).await
+            run(&mut self.kubectl(&["get", "namespace", "default"])?.into()).await
         })
         .await?;
-        Ok(server)
+        Ok(())
     }
 
     /// Returns the configuration for clients of this server.

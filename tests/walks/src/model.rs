@@ -1,11 +1,15 @@
 //! The state of the model, and the faults that tests can cause.
 
+mod admission;
+mod attempts;
+mod commands;
 mod copies;
 mod expansions;
 mod images;
 mod kubernetes;
 mod lineages;
 mod observe;
+mod pools;
 mod quarantines;
 mod raft;
 mod resets;
@@ -14,6 +18,7 @@ mod rules;
 mod scarcity;
 mod scheduler;
 mod slots;
+mod stops;
 mod storage;
 mod writes;
 
@@ -24,10 +29,14 @@ use jiff::Timestamp;
 use raftery_behaviour::Scoring;
 use raftery_plan::restore::Reset;
 use raftery_plan::{
-    Blocker, ClusterId, Comparison, FailSlow, FailSlowVeto, Fence, Import, Incarnation, Lineage,
-    MemberId, Notes, Plan, PlanState, Spec, Steering,
+    Admission, Blocker, ClusterId, Comparison, FailSlow, FailSlowVeto, Fence, Import, Incarnation,
+    Lineage, MemberId, Notes, Observed, Plan, PlanState, Spec, Steering,
 };
 
+use admission::AdmittedPod;
+pub use admission::Policies;
+pub use commands::printed;
+pub(crate) use commands::{Command, commands_in};
 use copies::Copy;
 pub use expansions::Driver;
 pub(crate) use images::NEW_IMAGES;
@@ -61,6 +70,15 @@ pub struct Model {
     pub restores: Restores,
     pub storage: Storage,
     pub scarcity: Scarcity,
+    pub policies: Policies,
+    /// The results that only the operator's dry run gets. They do not affect real pods.
+    pub admission: Admission,
+    /// The annotation `raftery.dev/skip-admission-check`.
+    pub skips_admission: bool,
+    /// Since this restore began, the operator could see that a majority would return behind the fence.
+    may_stop_majority: bool,
+    /// The member that this restore has stopped first.
+    first_stopped: Option<MemberId>,
     /// How long a new pod takes until its container runs.
     pub pull_time: Duration,
     /// How long a node reads its disk before it responds.
@@ -93,7 +111,7 @@ pub struct Machine {
     pub power: Power,
     since: Timestamp,
     pub cordoned: bool,
-    /// It keeps its pods, but takes no new ones. Only the scheduler of a [`Topology`] knows this.
+    /// It keeps its pods, but takes no new ones without a toleration.
     pub is_tainted: bool,
 }
 
@@ -134,6 +152,7 @@ pub struct Pod {
     pub object: raftery_plan::Pod,
     pub machine: Option<usize>,
     steering: Option<Steering>,
+    admitted: AdmittedPod,
     /// The process hangs until it is restarted.
     pub frozen: bool,
     /// The members with which the process compares its data, and its result.
@@ -235,6 +254,11 @@ impl Model {
             restores: Restores::default(),
             storage: Storage::default(),
             scarcity: Scarcity::default(),
+            policies: Policies::default(),
+            admission: Admission::default(),
+            skips_admission: false,
+            may_stop_majority: false,
+            first_stopped: None,
             pull_time: Duration::from_secs(1),
             start_time: Duration::from_secs(1),
             refuses_operator: false,
@@ -264,18 +288,24 @@ impl Model {
     }
 
     pub fn plan(&self) -> Plan {
-        raftery_plan::plan(&self.spec, &self.observe(), self.notes.clone(), self.now)
+        self.plan_for(&self.observe())
+    }
+
+    pub(crate) fn plan_for(&self, observed: &Observed) -> Plan {
+        let (admission, notes) = (self.observe_admission(), self.notes.clone());
+        raftery_plan::plan_with_admission(&self.spec, observed, &admission, notes, self.now)
     }
 
     /// Lets the operator reconcile once, then lets one second pass.
     pub fn turn(&mut self) -> Plan {
         let observed = self.observe();
-        let plan = raftery_plan::plan(&self.spec, &observed, self.notes.clone(), self.now);
+        let plan = self.plan_for(&observed);
         self.check_plan(&plan);
         self.check_quarantines(&plan, &observed);
         self.check_template(&plan);
         self.check_stop(&plan);
         self.check_order_of_copies(&plan);
+        self.check_stopped_pods(&plan, &observed);
         self.store_notes(&plan, &observed);
         if plan.notes.fence.is_some() {
             self.label_pods(&plan, &observed);

@@ -4,6 +4,8 @@
 //! When no new faults come, the cluster must match its spec or report an obstacle. When the faults
 //! that people can repair are repaired, it must match its spec unless a majority of disks is gone.
 
+mod admission;
+mod advice;
 mod divergence;
 mod faults;
 mod fleet;
@@ -18,6 +20,7 @@ use std::time::Duration;
 use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
 
 use crate::model::Model;
+pub use admission::FIRST_ADMISSION_SEED;
 use divergence::Divergence;
 use fleet::Fleet;
 use people::Person;
@@ -65,7 +68,9 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
         lost_machines: Vec::new(),
         backup: None,
     };
-    if seed >= FIRST_ZONED_SEED {
+    if seed >= FIRST_ADMISSION_SEED {
+        return walk.run_with_admission();
+    } else if seed >= FIRST_ZONED_SEED {
         walk.draw_topology();
         if seed.is_multiple_of(2) {
             return walk.maintain_machines();
@@ -93,14 +98,7 @@ pub fn walk(seed: u64, trace: bool, counts: &mut Counts) {
                 .is_some_and(|advice| advice.contains("kubectl"))
     });
     walk.end_scarcity_of_restore();
-    walk.repair();
-    walk.settle("the spec is reached", |walk, plan| match plan.stalled {
-        Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,
-        Some(Obstacle::RestoreHeld | Obstacle::Quarantined) | None => false,
-        Some(_) => {
-            walk.is_beyond_repair() && !(walk.model.is_replacing() && walk.model.claims.is_empty())
-        }
-    });
+    walk.reach_spec();
     if walk.model.plan().state == PlanState::Steady {
         walk.settle_fleet();
     }
@@ -131,7 +129,7 @@ impl Walk<'_> {
     fn reconcile(&mut self) {
         let observed = self.observe_through_caches();
         let model = &self.model;
-        let plan = raftery_plan::plan(&model.spec, &observed, model.notes.clone(), model.now);
+        let plan = model.plan_for(&observed);
         let view = ClusterView::new(&model.spec, &observed, plan.notes.clone(), model.now);
         model.require(
             view.leader.is_none() || model.raft.alarm.is_none() || view.refusal().is_some(),
@@ -150,6 +148,7 @@ impl Walk<'_> {
         // The operator may stop before any of its three writes.
         let writes = self.rng.u8(..20);
         if writes > 0 {
+            self.model.check_stopped_pods(&plan, &observed);
             self.model.store_notes(&plan, &observed);
         }
         if writes == 1 {
@@ -246,6 +245,18 @@ impl Walk<'_> {
         observed
     }
 
+    fn reach_spec(&mut self) {
+        self.repair();
+        self.settle("the spec is reached", |walk, plan| match plan.stalled {
+            Some(Obstacle::ClusterConflict) if !walk.model.raft.open => true,
+            Some(Obstacle::RestoreHeld | Obstacle::Quarantined) | None => false,
+            Some(_) => {
+                walk.is_beyond_repair()
+                    && !(walk.model.is_replacing() && walk.model.claims.is_empty())
+            }
+        });
+    }
+
     /// Runs a reliable operator until the cluster matches its spec, or the plan `is_acceptable`.
     fn settle(&mut self, rule: &str, is_acceptable: impl Fn(&Self, &Plan) -> bool) {
         self.log(format_args!("until {rule}"));
@@ -297,6 +308,7 @@ impl Walk<'_> {
             "{plan} {:?} {:?}",
             plan.workload, plan.stalled
         ));
+        self.model.check_commands(plan);
         if let Some(step) = &plan.step {
             self.count(step.kind());
             if plan.summary.contains("differs from that of the majority") {

@@ -4,12 +4,16 @@
 use std::panic;
 
 use raftery_defects::{Defect, selected, with};
-use raftery_walks::{BROKEN_RULE, Counts, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};
+use raftery_walks::{
+    BROKEN_RULE, Counts, FIRST_ADMISSION_SEED, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk,
+};
 
 /// The test `walks` shows that these seeds break no rule without a defect.
 const SEEDS: u64 = 2000;
 const SCARCE_SEEDS: u64 = 200;
 const SEEDS_IN_ZONES: u64 = 500;
+/// Only the soak case `admission-walks` runs all of these without a defect.
+const ADMISSION_SEEDS: u64 = 3000;
 
 /// Returns the rule that this walk breaks. Other panics do not count.
 fn broken_rule(defect: Defect, seed: u64) -> Option<String> {
@@ -37,7 +41,10 @@ fn each_defect_of_the_planner_is_found() {
     let zoned = selected(Defect::ZONED)
         .into_iter()
         .map(|it| (it, FIRST_ZONED_SEED + 1, SEEDS_IN_ZONES));
-    for (defect, first, count) in usual.chain(scarce).chain(zoned) {
+    let admission = selected(Defect::ADMISSION)
+        .into_iter()
+        .map(|it| (it, FIRST_ADMISSION_SEED, ADMISSION_SEEDS));
+    for (defect, first, count) in usual.chain(scarce).chain(zoned).chain(admission) {
         match (first..first + count).find_map(|seed| Some((seed, broken_rule(defect, seed)?))) {
             Some((seed, rule)) => println!("{defect:?}: walk {seed} breaks \"{rule}\""),
             None => missed.push(defect),

@@ -3,7 +3,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use raftery_walks::{Counts, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};
+use raftery_walks::{Counts, FIRST_ADMISSION_SEED, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};
+
+/// Walks spend much of their time on copies of small objects.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Walks that never get to one of these would prove little.
 const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer DeclineTransfer Configure \
@@ -11,7 +15,7 @@ const EXPECTED: &str = "StartReplacement CancelReplacement Swap Remove Transfer 
     PodFailing PodUnschedulable VolumeUnavailable NodeLost Recover RecreateStatefulSet Stopped DiskFull \
     AwaitImport StartRecovery DeclineRecovery EndLineage StepBeforeStop Compare Outvoted \
     VolumesGrown QuotaGrown AwaitsSlot LeavesCordon RestoreProven RestoreReplacing RestoreDiscards \
-    RestoreWithoutMember RestoreLacksVolumes \
+    RestoreWithoutMember RestoreLacksVolumes RestoreAbandoned \
     RestoreDone RestoreRefused RestoreCancelled RestoreHeld Quarantined RecoverFromQuarantine";
 
 /// Walks beyond the first million steps that have found a fault. A change of the model may blunt them.
@@ -50,6 +54,8 @@ const PAST_SEEDS: &[u64] = &[
     2_000_008_831,
     2_000_009_717,
     1_000_005_717,
+    3_000_002_101,
+    3_000_002_614,
 ];
 
 fn variable(name: &str) -> Option<u64> {
@@ -77,7 +83,7 @@ fn run_walks(first: u64, steps: u64, expected: &str) -> (Counts, u64) {
 
 #[test]
 fn walks_in_zones_keep_the_spread() {
-    let expected = "Maintained Rebalanced TemporaryMemberStays LeavesCordon";
+    let expected = "Maintained Rebalanced TemporaryMemberStays LeavesCordon PoolChanged";
     let (counts, walks) = run_walks(FIRST_ZONED_SEED, 250_000, expected);
     println!(
         "figure: planner in zones: {} steps in {walks} walks",
@@ -117,6 +123,24 @@ fn walks_with_scarce_storage_break_no_rule() {
         "a shortage is reported",
     ] {
         assert!(counts.get(what) > Some(&10), "{what} is too rare");
+    }
+}
+
+#[test]
+fn walks_with_admission_break_no_rule() {
+    let (counts, walks) = run_walks(FIRST_ADMISSION_SEED - 1, 18_000, "");
+    println!(
+        "figure: planner with admission: {} steps in {walks} walks",
+        counts["steps"]
+    );
+    for what in [
+        "EvictPod",
+        "RolloutFailed",
+        "RestoreRefused",
+        "RestoreReplacing",
+        "a printed command makes progress",
+    ] {
+        assert!(counts.get(what) > Some(&2), "{what} is too rare");
     }
 }
 

@@ -90,7 +90,8 @@ groups:
       summary: A member is much slower than the others.
       description: >-
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} has a Slowness of {{ $value | humanize }}.
-        `raftery ledger why` shows the measurements.
+        {{ with index $labels "pod" }}For the measurements, run
+        `kubectl raftery ledger why {{ $labels.raftcluster }} {{ . }} -n {{ $labels.namespace }}`.{{ end }}
       runbook_url: docs/guides/runbooks.md#rafterymemberslow
   - alert: RafteryMemberShedding
     # A member that is behind has an alert of its own.

@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::version::Change;
+use crate::command::kubectl;
 
 /// The kubelet retries a failed pull several times within this time.
 const PULL_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
@@ -93,8 +94,24 @@ pub struct Plan {
     pub warning: Option<String>,
 }
 
-/// Chooses the images, and updates the notes.
+/// Like [`plan_for`], with placeholders in the commands of the warning.
 pub fn plan(inputs: &Inputs<'_>, notes: &mut Notes, now: Timestamp) -> Plan {
+    plan_for("NAME", "NAMESPACE", inputs, notes, now)
+}
+
+/// Chooses the images for the RaftCluster of this name, and updates the notes.
+pub fn plan_for(
+    name: &str,
+    namespace: &str,
+    inputs: &Inputs<'_>,
+    notes: &mut Notes,
+    now: Timestamp,
+) -> Plan {
+    let restart = kubectl(namespace, &format!("raftery restart {name}"));
+    let how_to_choose = match inputs.named {
+        Some(_) => "set spec.ledger.mongodb.managed.image".to_owned(),
+        None => format!("set the chart's value mongodb.image, and run {restart}"),
+    };
     let known = notes.trial.take();
     let is_open = |first: &String| inputs.proven.is_some_and(|proven| proven != first);
     if inputs.named.is_some() || !notes.requested.first().is_some_and(is_open) {
@@ -108,12 +125,11 @@ pub fn plan(inputs: &Inputs<'_>, notes: &mut Notes, now: Timestamp) -> Plan {
     let wanted = inputs.named.into_iter().chain(requested);
     for image in wanted.take_while(|image| *image != proven) {
         let preparer = match Change::between(proven, image) {
-            Change::Skips(_) if !inputs.has_data => return Plan::running(image, None),
-            Change::Skips(major) => {
+            Change::Skips(..) if !inputs.has_data => return Plan::running(image, None),
+            Change::Skips(major, minor) => {
                 plan.warning = Some(format!(
                     "the image {image} is refused, because MongoDB runs {proven} and cannot skip a \
-                     major version. Change to an image of MongoDB {major}.0 first: {}",
-                    inputs.how_to_choose()
+                     release series. Change to an image of MongoDB {major}.{minor} first: {how_to_choose}"
                 ));
                 continue;
             }
@@ -132,9 +148,7 @@ pub fn plan(inputs: &Inputs<'_>, notes: &mut Notes, now: Timestamp) -> Plan {
         if let Some(failure) = &trial.failure {
             plan.warning = Some(format!(
                 "MongoDB was rolled back to {proven}, because the image {image} did not start: \
-                 {failure}. To try it again, run `kubectl raftery restart`. To choose another \
-                 image, {}",
-                inputs.how_to_choose()
+                 {failure}. To try it again, run {restart}. To choose another image, {how_to_choose}"
             ));
         } else {
             plan.images = trial.images(preparer);
@@ -149,15 +163,6 @@ impl Notes {
     /// Returns whether there is nothing to store.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-}
-
-impl Inputs<'_> {
-    fn how_to_choose(&self) -> &'static str {
-        match self.named {
-            Some(_) => "set spec.ledger.mongodb.managed.image",
-            None => "set the chart's value mongodb.image, and restart the cluster",
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::image::{Inputs, Notes, Plan, PodFailure, plan};
+use super::image::{Inputs, Notes, Plan, PodFailure, plan_for};
 
 fn change<'a>(from: &'a str, to: &'a str) -> Inputs<'a> {
     Inputs {
@@ -16,7 +16,13 @@ fn change<'a>(from: &'a str, to: &'a str) -> Inputs<'a> {
 
 /// Plans at this time, and lets the StatefulSet follow.
 fn apply(inputs: &mut Inputs<'_>, notes: &mut Notes, second: i64) -> Plan {
-    let plan = plan(inputs, notes, Timestamp::from_second(second).unwrap());
+    let plan = plan_for(
+        "demo",
+        "shop",
+        inputs,
+        notes,
+        Timestamp::from_second(second).unwrap(),
+    );
     inputs.applied = Some(plan.images.clone());
     plan
 }
@@ -39,6 +45,9 @@ fn files_are_prepared_unless_the_series_provably_stays() {
         ("m:7.0", "m:8.0", true),
         ("m:4.4", "m:5.0", true),
         ("m:8.0", "m:8.3", true),
+        ("m:8.2", "m:8.3", true),
+        ("m:8.2", "m:8.0", true),
+        ("m:8.3", "m:9.0", true),
         ("m:8.0", "m:7.0", true),
         ("m:7", "m:8", true),
         ("m:8@sha256:1", "m:8@sha256:2", true),
@@ -61,6 +70,9 @@ fn only_an_empty_volume_may_skip_a_major_version() {
         ("m:6.0", "m:8.0", "MongoDB 7.0"),
         ("m:6", "r:5000/m:8-noble@sha256:1", "MongoDB 7.0"),
         ("m:7.0.3", "m:8.2.1", "MongoDB 8.0"),
+        ("m:8.2.1", "m:9.0", "MongoDB 8.3"),
+        ("m:8.2", "m:9", "MongoDB 8.3"),
+        ("m:8.1", "m:8.3", "MongoDB 8.2"),
         ("m:8.0", "m:10.0", "MongoDB 9.0"),
         ("m:8.0", "m:6.0", "MongoDB 7.0"),
     ] {
@@ -94,6 +106,8 @@ fn a_trial_ends_according_to_its_failure() {
         let images = (&*plan.images.server, plan.images.preparer.is_some());
         assert_eq!(images, (server, is_prepared), "{inputs:?} at {second}");
         assert_eq!(plan.warning.is_some(), server == "m:7.0");
+        let retry = "`kubectl raftery restart demo -n shop`";
+        assert!(plan.warning.iter().all(|it| it.contains(retry)), "{plan:?}");
         inputs.failure = None;
         assert_eq!(apply(&mut inputs, &mut notes, second), plan);
         inputs.settings = "more memory";

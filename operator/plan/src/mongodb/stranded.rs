@@ -1,6 +1,7 @@
 //! Advises on a managed MongoDB that cannot reach its volume. The operator never deletes that
 //! volume itself, because it holds the only copy of older documents.
 
+use crate::command::kubectl;
 use crate::observed::{Machine, MachineState};
 
 /// Where the volume of a pod that is not ready can be used.
@@ -29,11 +30,11 @@ impl Placement {
         };
         // No kubelet confirms the deletion of such a pod.
         let force = if lost_host.is_some() { " --force" } else { "" };
+        let delete = kubectl(namespace, &format!("delete pvc/{name} pod/{name}-0{force}"));
         Some(format!(
-            "{cause}. If the volume will not come back, start MongoDB on a new one with `kubectl \
-             delete pvc/{name} pod/{name}-0 -n {namespace}{force}`. That deletes the database and \
-             changes its passwords. The leader exports the last twelve hours again, and all older \
-             verdicts and intervals are lost"
+            "{cause}. If the volume will not come back, start MongoDB on a new one with {delete}. \
+             That deletes the database and changes its passwords. The leader exports the last twelve \
+             hours again, and all older verdicts and intervals are lost"
         ))
     }
 
@@ -70,7 +71,7 @@ mod tests {
             NotReady(Timestamp::UNIX_EPOCH),
         );
         let delete = Some("kubectl delete pvc/db pod/db-0 -n shop");
-        let force = Some("kubectl delete pvc/db pod/db-0 -n shop --force");
+        let force = Some("kubectl delete pvc/db pod/db-0 --force -n shop");
         let taint = Some("kubectl taint node n node.kubernetes.io/out-of-service=:NoExecute");
         for (pod, volume, error, command) in [
             (None, Some(Lost), None, delete),

@@ -4,14 +4,16 @@ use std::ops::RangeInclusive;
 
 /// Other numbers in a tag are dates, or versions of something else.
 const MAJOR_VERSIONS: RangeInclusive<u32> = 4..=19;
+/// The last minor release of these is x.3. Earlier ones can only be upgraded to the next.
+const MAJORS_WITH_THREE_MINORS: RangeInclusive<u32> = 5..=8;
 
 pub(super) enum Change {
     /// Both images use the same file format.
     SameSeries,
     /// Only the binaries can tell whether the files must be prepared.
     MayNeedPreparation,
-    /// The change skips this major version.
-    Skips(u32),
+    /// The change skips this release series, as its major and minor version.
+    Skips(u32, u32),
 }
 
 impl Change {
@@ -23,10 +25,16 @@ impl Change {
         let Some(((major, minor), (next_major, next_minor))) = series(from).zip(series(to)) else {
             return Self::MayNeedPreparation;
         };
-        if (next_major, next_minor) > (major + 1, Some(0)) {
-            Self::Skips(major + 1)
+        let furthest = match minor {
+            Some(minor @ (1 | 2)) if MAJORS_WITH_THREE_MINORS.contains(&major) => {
+                (major, minor + 1)
+            }
+            _ => (major + 1, 0),
+        };
+        if (next_major, next_minor) > (furthest.0, Some(furthest.1)) {
+            Self::Skips(furthest.0, furthest.1)
         } else if next_major + 1 < major {
-            Self::Skips(major - 1)
+            Self::Skips(major - 1, 0)
         } else if minor.is_some() && (major, minor) == (next_major, next_minor) {
             Self::SameSeries
         } else {

@@ -18,6 +18,19 @@ pub struct Spread {
     pub steering: Option<Steering>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rebalance: Option<Rebalance>,
+    /// Set from the start of an attempt to restore the spread until the cluster is at rest again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Move>,
+}
+
+/// A move that counts against the limit across clusters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Move {
+    /// When it began.
+    pub since: Timestamp,
+    /// What the operator is going to do, for users.
+    pub summary: String,
 }
 
 /// Scheduling preferences that lead a new pod away from the voters that will stay.
@@ -45,9 +58,31 @@ pub(crate) struct Rebalance {
     /// UID of the empty PVC that tied the pod to a worse node when the attempt began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) misplaced_claim: Option<String>,
+    /// Set if the last attempt restarts a voter instead of adding a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) eviction: Option<Eviction>,
+}
+
+/// The restart of a voter whose volume can follow it to a better Kubernetes node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Eviction {
+    pub(crate) ordinal: u32,
+    /// UID of the pod to evict.
+    pub(crate) pod: String,
+    /// The excess for nodes and for zones before the restart.
+    pub(crate) excess: [usize; 2],
 }
 
 impl Spread {
+    /// Returns whether the operator has seen a better Kubernetes node for a voter.
+    pub fn wants_move(&self) -> bool {
+        self.rebalance.is_some()
+    }
+
+    pub(crate) fn running_eviction(&self) -> Option<&Eviction> {
+        self.running_attempt()?.eviction.as_ref()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

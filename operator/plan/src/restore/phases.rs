@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{reset, volumes};
+use super::{reset, spare, volumes};
+use crate::admission::Admission;
 use crate::clients::format_bytes;
 use crate::notes::Notes;
 use crate::observed::{MachineState, Observed};
@@ -33,7 +34,13 @@ const UNPROVEN: &str = "no pod has run successfully with the last change of the 
 const NO_LEADER: &str = "no leader with a quorum responds";
 
 /// Returns the notes for this plan.
-pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: Timestamp) -> Notes {
+pub(crate) fn refresh(
+    spec: &Spec,
+    observed: &Observed,
+    admission: &Admission,
+    mut notes: Notes,
+    now: Timestamp,
+) -> Notes {
     // Only a lost status explains a copy without a note.
     let known = notes
         .restore
@@ -48,7 +55,8 @@ pub(crate) fn refresh(spec: &Spec, observed: &Observed, mut notes: Notes, now: T
         rebuild_lost_notes(observed, &mut notes);
     }
     notes.restore.clone_from(&known);
-    let view = ClusterView::new(spec, observed, notes, now);
+    let mut view = ClusterView::new(spec, observed, notes, now);
+    view.admission = admission;
     let before = known.as_ref().map(|note| note.phase);
     let requested = spec
         .restore
@@ -88,7 +96,7 @@ fn rebuild_lost_notes(observed: &Observed, notes: &mut Notes) {
 }
 
 /// The next cluster has other IDs, and is founded on blank disks.
-fn forget_members(notes: &mut Notes) {
+pub(super) fn forget_members(notes: &mut Notes) {
     (notes.founded, notes.cluster_id) = (false, None);
     (notes.fence, notes.recovery, notes.recover_called) = (None, None, None);
     notes.members.clear();
@@ -156,6 +164,7 @@ fn begin(view: &ClusterView<'_>, request: &Request, earlier: Vec<String>) -> Not
         troubled_since: None,
         old_claims: Vec::new(),
         absent: Vec::new(),
+        spare: None,
         earlier,
     };
     let refusal = if !view.notes.founded {
@@ -216,7 +225,7 @@ fn keep_receipt(view: &ClusterView<'_>, note: &mut Note) {
 
 fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
     check_cluster(view, note)?;
-    volumes::check_backup_pod(view, note)?;
+    volumes::check_early(view, note)?;
     let Some(proof) = checked_proof(view, note)? else {
         // A pod that has the order works on it, whatever else it complains about.
         let trouble = view
@@ -242,6 +251,7 @@ fn await_proof(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>,
     }
     (note.proof, note.revision_before) = (Some(proof), highest_revision(view));
     if note.request.is_dry_run {
+        spare::choose(view, note);
         return volumes::check(view, note).map(|()| Some(Phase::Proven));
     }
     start_fencing(view, note)
@@ -297,12 +307,21 @@ fn start_fencing(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase
             "PVC {claim} is being deleted. Wait until its member has moved"
         ));
     }
+    note.spare = spare::choose(view, note);
     volumes::check(view, note).map(|()| Some(Phase::Fencing))
 }
 
 fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Phase>, String> {
     check_cluster(view, note)?;
     let is_proven = checked_proof(view, note)?.is_some();
+    if let Some(ordinal) = note.spare {
+        let waited = view.time_since(note.since);
+        if spare::has_returned(view, ordinal, waited, restart_time(view))? {
+            volumes::check_again(view, note)?;
+            (note.spare, note.since) = (None, view.now);
+        }
+        return Ok(None);
+    }
     let gap = find_gap_in_fence(view, note);
     match (note.phase, &gap) {
         (Phase::Fencing, None) => {
@@ -494,7 +513,7 @@ impl Note {
 
     fn end(&mut self, phase: Phase, cause: Option<String>, now: Timestamp) {
         self.enter(phase, now);
-        self.cause = cause;
+        (self.cause, self.spare) = (cause, None);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use crate::ids::ClusterId;
 use crate::notes::Notes;
 use crate::observed::{Claim, NodeReport, Observed};
 use crate::restore_state::{Note, Reset};
@@ -31,9 +32,23 @@ pub(super) fn order(view: &ClusterView<'_>, note: &Note) -> Option<Reset> {
 pub(crate) fn hide_old_data<'a>(observed: &'a Observed, notes: &mut Notes) -> Cow<'a, Observed> {
     // Only a lost status explains a copy without any note.
     let copy = || (observed.restore.reset.clone()).filter(|_| notes.restore.is_none());
-    let Some(mut reset) = notes.reset.take().or_else(copy) else {
+    let mut known = notes.reset.take().or_else(copy);
+    if let Some(attempt) = &notes.attempt
+        && attempt.is_abandoned()
+        && observed.blocker.is_none()
+    {
+        (known.get_or_insert_default()).add_cluster(observed, attempt.cluster_id);
+    }
+    let Some(mut reset) = known else {
         return Cow::Borrowed(observed);
     };
+    // A founder that missed its request is still blank. It must not create the same cluster again.
+    for node in observed.ordinals.values().flat_map(|seen| &seen.node) {
+        let (derived, _) = node.incarnation.cluster_ids();
+        if node.identity.is_none() && reset.cluster_ids.contains(&derived) {
+            reset.incarnations.insert(node.incarnation);
+        }
+    }
     // A blocker may hide claims.
     if observed.blocker.is_none() {
         let claims = observed.ordinals.values().flat_map(|seen| &seen.claim);
@@ -56,6 +71,16 @@ pub(crate) fn hide_old_data<'a>(observed: &'a Observed, notes: &mut Notes) -> Co
 impl Reset {
     pub(super) fn covers(&self, claim: &Claim) -> bool {
         self.claims.contains(&claim.version.uid)
+    }
+
+    /// At first, each volume may have data of this cluster. A later one only counts if its node says so.
+    fn add_cluster(&mut self, observed: &Observed, id: ClusterId) {
+        let is_new = self.cluster_ids.insert(id);
+        for seen in observed.ordinals.values() {
+            if is_new || seen.node.iter().any(|node| self.erases(node)) {
+                (self.claims).extend(seen.claim.iter().map(|it| it.version.uid.clone()));
+            }
+        }
     }
 
     fn erases(&self, node: &NodeReport) -> bool {

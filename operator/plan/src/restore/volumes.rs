@@ -1,13 +1,14 @@
 //! Proves that a majority of the restored members can run, and chooses the volumes that they keep.
 //!
-//! A member that runs now is the proof for its own place and volume. New volumes are only requested for members that
+//! A member that runs now is the proof for its own volume. New volumes are only requested for members that
 //! are too old to erase their data, or if too few members run.
 
+use crate::decision::Decision;
+use crate::gates;
 use crate::growth::{largest_quota, volume_for};
 use crate::observed::{Container, WaitingFor};
 use crate::restore_state::Note;
 use crate::shortage::Shortage;
-use crate::supply::QuotaResource;
 use crate::view::ClusterView;
 
 /// Whether a restored member could run at an ordinal.
@@ -23,19 +24,30 @@ pub(super) fn check(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
     choose(view, note, !view.may_have_quorum()).map(drop)
 }
 
-/// The test restore recreates the backup pod, which an exceeded ResourceQuota would not admit again.
-pub(super) fn check_backup_pod(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
-    let mut limits = view.observed.supply.limits.iter();
-    let Some(limit) = limits.find(|it| it.resource == QuotaResource::Pods && it.used > it.hard)
-    else {
-        return Ok(());
-    };
-    check(view, note)?;
-    Err(format!(
-        "the backup pod could not be recreated, because the pods exceed ResourceQuota {}. {}",
-        limit.quota,
-        view.advise_quota(limit)
-    ))
+/// Refuses a restore before its test restore if no new pod would be admitted.
+pub(super) fn check_early(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
+    check_admission(view).or_else(|_| check(view, note))
+}
+
+/// Refuses a restore if the other members could not follow the one that has restarted first. That may
+/// have taken minutes, or the last room in a quota.
+pub(super) fn check_again(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
+    let placed = (0..view.spec.replicas).filter(|at| is_placed(view, *at));
+    if placed.count() > view.spec.replicas as usize / 2 {
+        check_early(view, note)
+    } else {
+        check(view, note)
+    }
+}
+
+fn check_admission(view: &ClusterView<'_>) -> Result<(), String> {
+    let ordinal = view.pods().next().map_or(0, |(ordinal, _)| ordinal);
+    gates::admits_successor(view, ordinal).map_err(|wait| with_advice(&wait))
+}
+
+fn with_advice(wait: &Decision) -> String {
+    let advice = wait.advice.as_deref().unwrap_or_default();
+    format!("{}. {}", wait.summary, advice.trim_end_matches('.'))
 }
 
 /// Returns the ordinals whose volumes stay, or why the old data must not be erased.
@@ -81,21 +93,24 @@ pub(super) fn choose(
         .map_err(|Shortage { cause, advice }| {
             format!("the restored members could not be created: {cause}. {advice}")
         })?;
-    Ok(kept)
+    check_admission(view).map(|()| kept)
 }
 
 /// The restored members get the template of the spec, and their order must name the old cluster.
 fn can_reset(view: &ClusterView<'_>) -> bool {
     let is_known = view.notes.cluster_id.is_some() || view.identities().next().is_some();
-    is_known
-        && view.pods().any(|(ordinal, pod)| {
-            pod.template == view.spec.template && view.seen(ordinal).is_some_and(|it| it.can_reset)
-        })
+    is_known && can_erase(view)
+}
+
+/// Returns whether pods with the template of the spec know the order to erase their data.
+pub(super) fn can_erase(view: &ClusterView<'_>) -> bool {
+    view.pods().any(|(ordinal, pod)| {
+        pod.template == view.spec.template && view.seen(ordinal).is_some_and(|it| it.can_reset)
+    })
 }
 
 fn prospect(view: &ClusterView<'_>, note: &Note, ordinal: u32, is_down: bool) -> Prospect {
-    let is_placed =
-        !view.is_machine_away(ordinal) && !is_cordoned(view, ordinal) && !is_barred(view, ordinal);
+    let is_placed = is_placed(view, ordinal);
     if is_placed && view.node(ordinal).is_some() {
         let bytes = note.proof.as_ref().map_or(0, |it| it.bytes.unsigned_abs());
         let capacity = view.claim(ordinal).and_then(|it| it.size.capacity_bytes);
@@ -139,16 +154,21 @@ fn is_cordoned(view: &ClusterView<'_>, ordinal: u32) -> bool {
     view.seen(ordinal).is_some_and(|seen| seen.is_cordoned)
 }
 
-fn is_barred(view: &ClusterView<'_>, ordinal: u32) -> bool {
-    !view.is_machine_away(ordinal) && view.seen(ordinal).is_some_and(|seen| seen.is_barred)
+/// Returns whether a new pod would find a Kubernetes node for its volume.
+pub(super) fn is_placed(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    !view.is_machine_away(ordinal)
+        && !is_cordoned(view, ordinal)
+        && !view.admission.stranded.contains(&ordinal)
 }
 
 fn describe(view: &ClusterView<'_>, ordinal: u32) -> String {
     let name = view.spec.pod_name(ordinal);
-    if is_barred(view, ordinal) {
-        return format!(
-            "{name} cannot restart until the labels or taints of its Kubernetes node match spec.podTemplate again"
-        );
+    if !view.is_machine_away(ordinal)
+        && !is_cordoned(view, ordinal)
+        && view.admission.stranded.contains(&ordinal)
+        && let Err(wait) = gates::may_stop(view, ordinal)
+    {
+        return with_advice(&wait);
     }
     if !is_cordoned(view, ordinal) {
         return view.wait_for(ordinal).summary;

@@ -1,8 +1,9 @@
 //! The volumes of the pod `<name>-backup`, and the variables that name their files.
 
 use k8s_openapi::api::core::v1::{
-    EmptyDirVolumeSource, PersistentVolumeClaimVolumeSource, ProjectedVolumeSource,
-    SecretProjection, Volume, VolumeMount, VolumeProjection,
+    DownwardAPIProjection, DownwardAPIVolumeFile, EmptyDirVolumeSource, ObjectFieldSelector,
+    PersistentVolumeClaimVolumeSource, ProjectedVolumeSource, SecretProjection, Volume,
+    VolumeMount, VolumeProjection,
 };
 use raftery_plan::certificates::Holder;
 
@@ -10,10 +11,11 @@ use crate::api::{BACKUP_ROOT, BackupJob, DesiredCluster};
 use crate::resources::container::mount;
 use crate::resources::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, item};
 use crate::resources::names::{
-    CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, PRIVATE_KEY_KEY, admin_secret_name,
+    CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY, ORDER_ANNOTATION, PRIVATE_KEY_KEY, admin_secret_name,
 };
 
 pub(super) const SCRATCH_PATH: &str = "/scratch";
+pub(super) const ORDER_FILE_VARIABLE: &str = "RAFTERY_BACKUP_ORDER_FILE";
 /// The image has the public CAs here.
 const PUBLIC_CA_DIR: &str = "/etc/ssl/certs";
 const STORE_CA_DIR: &str = "store-ca";
@@ -103,6 +105,27 @@ impl Files {
             files.mount_claim(volume, OWN_BACKUP_ROOT, own, true);
         }
         files
+    }
+
+    /// Shows an annotation of the pod as a file. Unlike the pod's port, only the API server can change it.
+    pub(super) fn project_order(&mut self) {
+        let file = DownwardAPIVolumeFile {
+            path: "order".to_owned(),
+            field_ref: Some(ObjectFieldSelector {
+                api_version: Some("v1".to_owned()),
+                field_path: format!("metadata.annotations['{ORDER_ANNOTATION}']"),
+            }),
+            ..DownwardAPIVolumeFile::default()
+        };
+        (self.variables).push((ORDER_FILE_VARIABLE, format!("{ETC_MOUNT_PATH}/order")));
+        if let Some(etc) = self.volumes.iter_mut().find_map(|it| it.projected.as_mut()) {
+            etc.sources.get_or_insert_default().push(VolumeProjection {
+                downward_api: Some(DownwardAPIProjection {
+                    items: Some(vec![file]),
+                }),
+                ..VolumeProjection::default()
+            });
+        }
     }
 
     fn mount_claim(&mut self, volume: &str, root: &str, job: &BackupJob, is_read_only: bool) {

@@ -15,17 +15,23 @@ series() { grep -oE '^db version v[0-9]+\.[0-9]+' | grep -oE '[0-9]+\.[0-9]+'; }
 [ -e "$data/WiredTiger" ] || exit 0
 own=$(mongod --version | series)
 next=$(series < "$3")
-major=${own%.*}
+major=${own%.*} minor=${own#*.}
 majors_ahead=$((${next%.*} - major))
 
-if [ "$majors_ahead" -gt 0 ] && [ "$next" != "$((major + 1)).0" ]; then
-  echo "error: MongoDB $own cannot skip a major version to $next; upgrade to $((major + 1)).0 first"
-  exit $refused
-elif [ "$majors_ahead" -lt -1 ]; then
+if [ "$majors_ahead" -lt -1 ]; then
   echo "error: MongoDB $own cannot skip a major version back to $next"
   exit $refused
-elif [ "$majors_ahead" -lt 0 ] || { [ "$majors_ahead" = 0 ] && [ "${next#*.}" -le "${own#*.}" ]; }; then
+elif [ "$majors_ahead" -lt 0 ] || { [ "$majors_ahead" = 0 ] && [ "${next#*.}" -le "$minor" ]; }; then
   exit 0
+fi
+# The last minor release of these major versions is x.3. Earlier ones can only be upgraded to the next.
+case $own in
+  [5-8].[12]) furthest=$major.$((minor + 1)) ;;
+  *) furthest=$((major + 1)).0 ;;
+esac
+if [ "$next" != "$furthest" ] && [ "${next%.*}" -ge "${furthest%.*}" ]; then
+  echo "error: MongoDB $own cannot skip a release series to $next; upgrade to $furthest first"
+  exit $refused
 fi
 
 log=$HOME/mongod.log

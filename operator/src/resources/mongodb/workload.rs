@@ -19,7 +19,7 @@ use crate::resources::etc_volume::item;
 use crate::resources::mongodb_tls::certificate;
 use crate::resources::names::{
     CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_SERVER_KEY, SAFE_TO_EVICT_ANNOTATION,
-    managed_mongodb_name, metadata, mongodb_tls_secret_name, pod_metadata, pod_selector,
+    managed_mongodb_name, metadata, mongodb_tls_secret_name, pod_selector, proven_pod_metadata,
 };
 use crate::resources::statefulset::with_template_hash;
 use crate::template::{canonical_json, short_hash};
@@ -51,7 +51,7 @@ pub(crate) fn mongodb_statefulset(
     working: Option<&StatefulSet>,
 ) -> StatefulSet {
     let name = managed_mongodb_name(desired.name());
-    let pod = &desired.spec.pod_template.spec;
+    let pod = desired.proven_pod();
     let (image, preparer) = (&plan.image.images.server, &plan.image.images.preparer);
     let inputs = canonical_json(json!({
         "image": image,
@@ -64,10 +64,10 @@ pub(crate) fn mongodb_statefulset(
         "nodeSelector": pod.node_selector,
         "imagePullSecrets": pod.image_pull_secrets,
         "serviceAccountName": pod.service_account_name,
-        "inheritedMetadata": desired.spec.inherited_metadata,
+        "inheritedMetadata": desired.proven_metadata(),
         "acceptsPlaintext": accepts_plaintext(desired).then_some(true),
     }));
-    let mut pod_metadata = pod_metadata(desired, COMPONENT_MONGODB);
+    let mut pod_metadata = proven_pod_metadata(desired, COMPONENT_MONGODB);
     let annotations = pod_metadata.annotations.get_or_insert_default();
     annotations
         .entry(SAFE_TO_EVICT_ANNOTATION.to_owned())

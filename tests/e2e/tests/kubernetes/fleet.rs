@@ -10,6 +10,7 @@ mod kubelet;
 mod operator;
 mod programs;
 mod rollouts;
+mod templates;
 mod tls;
 
 use std::collections::BTreeMap;

@@ -183,6 +183,7 @@ impl Model {
             },
             machine: None,
             steering: set.seen_steering.clone(),
+            admitted: self.policies.mutate(&set.seen_template),
             frozen: false,
             comparison: None,
             label: None,
@@ -203,7 +204,6 @@ impl Model {
             return;
         }
         let fits = |index: &usize| {
-            let machine = &self.machines[*index];
             let is_free = match self.claims[&ordinal].machine {
                 Some(bound) => bound == *index,
                 None => self
@@ -211,7 +211,7 @@ impl Model {
                     .values()
                     .all(|claim| claim.machine != Some(*index)),
             };
-            is_free && machine.power == Power::Up && !machine.cordoned
+            is_free && self.takes_pod(*index, ordinal)
         };
         let machine = match self.topology {
             Some(_) => self.choose_machine(ordinal),
@@ -249,6 +249,7 @@ impl Model {
     }
 
     fn run_container(&self, ordinal: u32, pod: &mut Pod) {
+        pod.admitted.is_blocked &= self.policies.blocks_start;
         let lacks = match (
             pod.machine,
             self.flaw(ordinal),
@@ -259,6 +260,7 @@ impl Model {
                 Some((WaitingFor::Volume, "FailedMount"))
             }
             (.., "no-image") => Some((WaitingFor::Image, "ImagePullBackOff")),
+            _ if pod.admitted.is_blocked => Some((WaitingFor::Image, "Init:ImagePullBackOff")),
             _ => None,
         };
         if let Some((lacks, why)) = lacks {

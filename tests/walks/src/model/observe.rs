@@ -17,8 +17,9 @@ impl Model {
         Observed {
             blocker: self.blocker.clone(),
             has_bad_secret: false,
-            schedulable: (0..self.machines.len())
-                .filter(|it| self.topology.is_some() && self.is_schedulable(*it))
+            schedulable: self
+                .offered_machines()
+                .filter(|_| self.topology.is_some())
                 .map(|it| self.place(it))
                 .collect(),
             fence: self.fence.clone(),

@@ -56,7 +56,11 @@ impl Model {
             plan.notes.reset.iter().any(|it| it.claims.contains(uid))
         });
         let taken = Vec::from_iter(kept.iter().filter_map(|at| self.claims[at].machine));
-        let running = taken.iter().filter(|it| is_usable(**it)).map(|_| 1).sum();
+        let runs = |at: u32| {
+            let machine = self.claims[&at].machine;
+            machine.is_some_and(|it| self.machines[it].power == Power::Up) && !self.is_cordoned(at)
+        };
+        let running = kept.iter().map(|at| u32::from(runs(*at))).sum();
         let lacking = (self.spec.replicas / 2 + 1).saturating_sub(running);
         let free = (0..self.machines.len()).filter(|it| is_usable(*it) && !taken.contains(it));
         // The new members of a cluster that is down may wait for machines, like its old members.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use raftery_plan::restore::{LastWrite, Note, Phase, Proof, Report, Reset, Room, Seen};
+use raftery_plan::restore::{Attempt, LastWrite, Note, Phase, Proof, Report, Reset, Room, Seen};
 use raftery_plan::{ClusterId, Lineage, Plan, Step};
 
 use super::Model;
@@ -27,9 +27,15 @@ pub struct Restores {
     pub acknowledged: i64,
     /// The keys of the requests that have replaced the data.
     pub replaced: Vec<String>,
+    /// The attempt that the client Service has.
+    pub attempt: Option<Attempt>,
+    /// The annotation `raftery.dev/abandon-restore`.
+    pub abandon: Option<ClusterId>,
+    /// The restored clusters that were erased again.
+    pub abandoned: Vec<ClusterId>,
     /// The note of the client Service.
     copy: Option<Note>,
-    reset: Option<Reset>,
+    pub(super) reset: Option<Reset>,
     /// The clusters whose data restores have given up.
     pub(super) old_clusters: Vec<ClusterId>,
     report: Option<Report>,
@@ -102,7 +108,9 @@ impl Model {
                 ..Room::default()
             },
             unfit: (!self.raft.open || self.raft.is_importing()).then(|| "no data yet".to_owned()),
-            trouble: restores.is_read_only.then(|| "access denied".to_owned()),
+            trouble: (restores.is_read_only.then_some("access denied"))
+                .or_else(|| self.why_backup_refused())
+                .map(str::to_owned),
             report: restores.report.clone(),
         }
     }
@@ -172,7 +180,17 @@ impl Model {
         if self.restore_phase() == Some(Phase::Restoring) {
             self.import_half();
         }
-        self.answer_order(clients_write, backup_reads);
+        if self.why_backup_refused().is_none() {
+            self.answer_order(clients_write, backup_reads);
+        }
+    }
+
+    /// Returns why the new pod that an order needs cannot be created. It is admitted like a member's.
+    fn why_backup_refused(&self) -> Option<&'static str> {
+        let order = self.notes.restore.as_ref()?.order.as_ref()?;
+        let needs_pod = (order.stores_last_write || self.restores.has_old_members)
+            && self.restores.report.iter().all(|it| it.id != order.id);
+        self.why_successor_refused().filter(|_| needs_pod)
     }
 
     fn answer_order(&mut self, is_serving: bool, is_fenced: bool) {
@@ -260,7 +278,8 @@ impl Model {
             "a receipt is for the state that was confirmed",
         );
         self.require(
-            receipt.is_none_or(|it| it.contains(COMPARED)) || !proof.warnings.is_empty(),
+            receipt.is_none_or(|it| it.contains(COMPARED))
+                || proof.warnings.iter().any(|it| it.contains("locked out")),
             "slow work is left for the fence only after a warning",
         );
     }

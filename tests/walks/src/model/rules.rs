@@ -37,7 +37,7 @@ impl Model {
             );
         }
         self.require(
-            plan.notes.founded || !self.notes.founded,
+            plan.notes.founded || !self.notes.founded || self.is_abandoning(),
             "a cluster stays founded",
         );
         let stops = plan
@@ -53,6 +53,7 @@ impl Model {
             "a stopped cluster keeps its members and volumes",
         );
         self.check_growth(plan);
+        self.check_attempt(plan);
         plan.step.iter().for_each(|step| self.check_copies(step));
         plan.step.iter().for_each(|step| self.check_recovery(step));
         match plan.step {
@@ -137,7 +138,10 @@ impl Model {
                     .is_none_or(|set| ordinal < set.replicas)
         };
         self.require(
-            self.is_replacing() || !self.raft.open || !self.voters().any(ends_with_pod),
+            self.is_replacing()
+                || self.is_abandoning()
+                || !self.raft.open
+                || !self.voters().any(ends_with_pod),
             "a stop destroys no voter's disk",
         );
     }
@@ -289,6 +293,7 @@ impl Model {
         self.has_lost_data(id)
             || self.is_given_up(id)
             || must_move
+            || self.is_outside_pool(member.ordinal)
             || self.is_drained(id)
             || self.differs_from_majority(id)
             || is_slow

@@ -55,6 +55,8 @@ impl Model {
 
     pub(super) fn admits_pod(&self) -> bool {
         self.admits(QuotaResource::Pods, None, 1)
+            && (self.statefulset.iter())
+                .all(|set| self.why_refused(&set.seen_template, [0; 2]).is_none())
     }
 
     pub(super) fn exceeds_quota(&self, replicas: u32) -> bool {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use raftery_plan::{Domain, MemberId, Place, Steering};
 
+use super::pools::selects;
 use super::{Model, Power};
 
 /// What each plugin for affinity or spread can give.
@@ -39,7 +40,7 @@ impl Model {
     /// Returns whether one voter could move to a machine with room, and improve the spread.
     pub(crate) fn could_improve(&self, domain: Domain) -> bool {
         let now = self.crowding(domain, &self.machines_of_voters(None));
-        let mut free = (0..self.machines.len()).filter(|it| self.has_room(*it));
+        let mut free = self.offered_machines().filter(|it| self.has_room(*it));
         free.any(|machine| {
             self.voters().any(|id| {
                 let moved = [self.machines_of_voters(Some(id)), vec![machine]].concat();
@@ -53,6 +54,21 @@ impl Model {
         self.crowding(domain, &self.machines_of_voters(Some(id))) == 0
     }
 
+    /// Returns whether the voters survive the loss of any one domain together with this learner, and
+    /// with some of the blank nodes that run.
+    pub(crate) fn can_survive_with(&self, domain: Domain, learner: MemberId) -> bool {
+        let own = self.claims[&self.raft.members[&learner].ordinal].machine;
+        let blank = (self.claims.iter())
+            .filter(|(at, claim)| self.is_serving(**at) && claim.identity.is_none());
+        let blank = Vec::from_iter(blank.filter_map(|(_, claim)| claim.machine));
+        (0..1_usize << blank.len()).any(|bits| {
+            let mut machines = self.machines_of_voters(None);
+            let chosen = (0..blank.len()).filter(|at| (bits >> at) & 1 == 1);
+            machines.extend(own.into_iter().chain(chosen.map(|at| blank[at])));
+            self.crowding(domain, &machines) == 0
+        })
+    }
+
     pub(super) fn place(&self, machine: usize) -> Place {
         Place {
             node: format!("n{machine}"),
@@ -60,9 +76,17 @@ impl Model {
         }
     }
 
+    /// Returns whether a machine would take a new pod with the template of the spec.
     pub(super) fn is_schedulable(&self, machine: usize) -> bool {
         let it = &self.machines[machine];
-        it.power == Power::Up && !it.cordoned && !it.is_tainted
+        let tolerates = || self.policies.mutate(&self.spec.template).tolerates_taints;
+        it.power == Power::Up && !it.cordoned && (!it.is_tainted || tolerates())
+    }
+
+    /// A pod keeps the tolerations with which it was admitted.
+    pub(super) fn takes_pod(&self, machine: usize, ordinal: u32) -> bool {
+        self.is_schedulable(machine)
+            && (!self.machines[machine].is_tainted || self.pods[&ordinal].admitted.tolerates_taints)
     }
 
     /// Returns whether a volume that was last used on `home` can be attached to `machine`.
@@ -73,8 +97,12 @@ impl Model {
 
     pub(super) fn choose_machine(&self, ordinal: u32) -> Option<usize> {
         let home = self.claims[&ordinal].machine;
-        let fits =
-            |it: &usize| self.has_room(*it) && home.is_none_or(|home| self.can_attach(home, *it));
+        let fits = |it: &usize| {
+            self.has_room(*it)
+                && self.takes_pod(*it, ordinal)
+                && selects(&self.pods[&ordinal].object.template, *it)
+                && home.is_none_or(|home| self.can_attach(home, *it))
+        };
         let feasible = (0..self.machines.len()).filter(fits);
         let steering = self.pods[&ordinal].steering.clone().unwrap_or_default();
         let repulsions = feasible

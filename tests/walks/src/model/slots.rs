@@ -26,6 +26,7 @@ impl Model {
         self.require(
             plan.notes.holds_slot()
                 || !matches!(plan.step, Some(Step::EvictPod { .. }))
+                || plan.notes.spread.moving.is_some()
                 || self.restart_for_expansion(plan).is_some(),
             "no voter is restarted without a slot",
         );

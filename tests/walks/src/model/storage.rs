@@ -112,6 +112,8 @@ impl Model {
                 let size = &mut claim.object.size;
                 (size.requested_bytes, claim.resized) = (bytes, self.now);
                 claim.object.version.resource_version = self.rng.u32(..).to_string();
+                // The patch of a claim has a precondition too, so a late one cannot undo this one.
+                self.workload_version += 1;
             }
         }
     }
@@ -219,9 +221,14 @@ impl Model {
         let before = known.requested_bytes.unwrap_or(SIZE_BYTES);
         let is_limited = self.scarcity.storage_bytes.is_some();
         let step = if is_limited { before / 4 } else { before };
+        // After the status was lost, the notes catch up with the claims. That expands nothing.
+        let is_known = |bytes: u64| {
+            let mut sizes = self.claims.values().map(|it| it.object.size);
+            bytes == before || sizes.all(|it| it.requested_bytes == bytes)
+        };
         self.require(
             (next.requested_bytes)
-                .is_none_or(|it| it == before || it >= growth.max_bytes.min(before + step)),
+                .is_none_or(|it| is_known(it) || it >= growth.max_bytes.min(before + step)),
             "volumes grow in large steps",
         );
     }

@@ -11,6 +11,7 @@ impl Model {
         let Some(workload) = &plan.workload else {
             return;
         };
+        self.apply_attempt(plan);
         self.check_workload(workload);
         self.resize_claims(plan);
         let claim_bytes = self.new_claim_bytes();
@@ -67,7 +68,7 @@ impl Model {
     /// Takes the step of a plan, which may have been made long ago.
     pub fn take_step(&mut self, plan: &Plan) {
         let Some(step) = &plan.step else { return };
-        if self.accepts(plan, step) {
+        if self.accepts(plan, step) && !self.is_for_erased_cluster(plan, step) {
             self.check_write(plan, step);
             self.write(step);
             if let Some(ordinal) = self.restart_for_expansion(plan) {

@@ -3,7 +3,7 @@
 use raftery_plan::{Obstacle, Plan};
 
 use super::Walk;
-use crate::model::Flaw;
+use crate::model::{Flaw, printed};
 
 /// Has its own random numbers, so that it does not change the other walks.
 pub(super) struct Divergence {
@@ -55,25 +55,22 @@ impl Walk<'_> {
     /// Runs one of the commands that the status advises.
     pub(super) fn resolve_quarantine(&mut self, plan: &Plan) {
         let (model, rng) = (&mut self.model, &mut self.divergence.rng);
-        let advice =
-            (plan.advice.as_deref()).filter(|_| plan.stalled == Some(Obstacle::Quarantined));
-        let advised = |command: &str| {
-            (0..10).find(|at| advice.is_some_and(|it| it.contains(&format!("{command}-{at}"))))
-        };
+        if plan.stalled != Some(Obstacle::Quarantined) {
+            return;
+        }
         // Another request would withdraw the one that is under way.
         let is_replacing = (model.spec.replace).is_some_and(|id| model.is_quarantined(id));
-        if let Some(ordinal) = advised("delete pvc/data-demo") {
-            model.delete_claim(ordinal);
-            model.delete_pod(ordinal);
-        } else if let Some(ordinal) =
-            advised("recover demo --member demo").filter(|_| rng.u8(..3) == 0)
+        if let Some(delete) = printed(plan, "delete pvc/") {
+            model.execute(delete);
+        } else if let Some(recover) =
+            printed(plan, "recover demo --member").filter(|_| rng.u8(..3) == 0)
         {
-            model.ask_for_recovery(ordinal);
+            model.execute(recover);
             self.count("RecoverFromQuarantine");
-        } else if let Some(ordinal) =
-            advised("replace demo").filter(|_| !is_replacing || rng.u8(..50) == 0)
+        } else if let Some(replace) =
+            printed(plan, "raftery replace").filter(|_| !is_replacing || rng.u8(..50) == 0)
         {
-            model.spec.replace = model.member_at(ordinal);
+            model.execute(replace);
         }
     }
 }

@@ -4,7 +4,7 @@
 use raftery_plan::Plan;
 
 use super::Walk;
-use crate::model::NEW_IMAGES;
+use crate::model::{NEW_IMAGES, printed};
 
 /// Has its own random numbers, so that it does not change the other walks.
 pub(super) struct Person {
@@ -39,15 +39,14 @@ impl Walk<'_> {
         if !plan.summary.contains("had data that differs") && !is_impatient {
             return;
         }
-        let advice = plan.advice.as_deref().unwrap_or_default();
-        if let Some(ordinal) = (0..10).find(|at| advice.contains(&format!("replace demo-{at}"))) {
+        if let Some(replace) = printed(plan, "raftery replace") {
             if is_impatient
                 || model
                     .spec
                     .replace
                     .is_none_or(|id| !model.raft.members.contains_key(&id))
             {
-                model.spec.replace = model.member_at(ordinal);
+                model.execute(replace);
             }
         } else if plan.summary.starts_with("the last change") {
             // The correction differs, because a wrong image has reached the other members.

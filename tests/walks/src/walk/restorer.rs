@@ -1,10 +1,10 @@
 //! In some walks, a person restores in place, while a GitOps tool applies old annotations.
 
-use raftery_plan::restore::Phase;
+use raftery_plan::restore::{Attempt, Phase};
 use raftery_plan::{Obstacle, Plan};
 
 use super::Walk;
-use crate::model::{Model, Power, Scarcity};
+use crate::model::{Model, Power, Scarcity, printed};
 
 /// Has its own random numbers, so that it does not change the other walks.
 pub(super) struct Restorer {
@@ -78,6 +78,22 @@ impl Walk<'_> {
             (50..55, _) if model.is_restoring() => {
                 make_scarce(model, choice, rng.u32(..=model.spec.replicas));
             }
+            // The Kubernetes node of the founder, or of the second member, fails.
+            (100..112, _) if model.restores.attempt.is_some() && !model.raft.open => {
+                make_scarce(model, 3, rng.u32(..2));
+            }
+            (112..140, _)
+                if model.restores.attempt.is_some()
+                    && model.raft.is_importing()
+                    && model.raft.leader.is_some()
+                    && !*has_old_members =>
+            {
+                (0..=model.spec.replicas / 2).for_each(|ordinal| model.empty_disk(ordinal));
+            }
+            (140..170, _) if model.restores.attempt.is_some() && model.raft.open => {
+                let plan = model.plan();
+                model.abandon_as_advised(&plan);
+            }
             _ => return,
         }
         self.log(format_args!(
@@ -92,19 +108,25 @@ impl Walk<'_> {
         }
     }
 
-    /// Follows one of the two pieces of advice for a restore that is held.
+    /// Follows the advice for a restore without a quorum, or one of the two pieces for one that is held.
     pub(super) fn resolve_hold(&mut self, plan: &Plan) {
+        if plan.stalled.is_some() {
+            self.model.abandon_as_advised(plan);
+        }
         if let Some(note) = &plan.notes.restore
             && plan.stalled == Some(Obstacle::RestoreHeld)
             && !note.request.discards
         {
-            let word = ["discard", "cancel"][self.restorer.rng.usize(..2)];
-            self.model
-                .annotate_restore(&format!("{},{word}", note.request.key));
+            let word = [",discard", ",cancel"][self.restorer.rng.usize(..2)];
+            self.model.execute(printed(plan, word).unwrap_or_default());
         }
     }
 
     pub(super) fn count_phase(&mut self, plan: &Plan) {
+        let abandons = |attempt: &Option<Attempt>| attempt.iter().any(Attempt::is_abandoned);
+        if abandons(&plan.notes.attempt) && !abandons(&self.model.notes.attempt) {
+            self.count("RestoreAbandoned");
+        }
         let known = self.model.restore_phase();
         match plan
             .notes

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use raftery_plan::{Domain, Plan, PlanState, Step};
 
 use super::Walk;
-use crate::model::{Power, Topology};
+use crate::model::{Power, Topology, printed};
 
 /// Seeds from here upward have zones and an unkind scheduler.
 pub const FIRST_ZONED_SEED: u64 = 2_000_000_000;
@@ -30,11 +30,10 @@ impl Walk<'_> {
     /// A person follows the advice for two voters whose volumes are on a machine with room for one pod.
     pub(super) fn resolve_shared_node(&mut self, plan: &Plan) {
         let advice = plan.stalled.and(plan.advice.as_deref()).unwrap_or_default();
-        let is_named = |at: &u32| advice.contains(&format!("raftery replace demo-{at}"));
         if advice.contains("node of another voter")
-            && let Some(ordinal) = (0..10).find(is_named)
+            && let Some(replace) = printed(plan, "raftery replace")
         {
-            self.model.spec.replace = self.model.member_at(ordinal);
+            self.model.execute(replace);
         }
     }
 
@@ -50,19 +49,34 @@ impl Walk<'_> {
         self.come_to_rest(&mut survived);
         for _ in 0..MAINTENANCES {
             let successor = self.begin_maintenance();
-            let returns_at = self.rng.u32(..STEPS_OF_MAINTENANCE);
-            for step in 0..STEPS_OF_MAINTENANCE {
-                if let Some(machine) = successor.filter(|_| step == returns_at) {
-                    self.model.set_power(machine, Power::Up);
-                }
-                self.check_removal(&self.model.plan(), &survived);
-                self.reconcile();
-            }
-            self.late.clear();
-            self.history.clear();
-            (self.model.machines.iter_mut()).for_each(|it| it.cordoned = false);
-            self.come_to_rest(&mut survived);
+            self.finish_maintenance(successor, &mut survived);
         }
+        let has_local_volumes = self.model.topology.iter().all(|it| !it.has_zonal_volumes);
+        if has_local_volumes && self.rng.u8(..3) == 0 {
+            let (first, replicas) = (self.model.machines.len(), self.model.spec.replicas);
+            self.model.add_machines(replicas as usize + 2);
+            self.model.set_template(&format!("pool-{first}"));
+            self.finish_maintenance(None, &mut survived);
+            let model = &self.model;
+            let stays = |id| model.is_outside_pool(model.raft.members[&id].ordinal);
+            model.require(!model.voters().any(stays), "all voters reach the new pool");
+            self.count("PoolChanged");
+        }
+    }
+
+    fn finish_maintenance(&mut self, successor: Option<usize>, survived: &mut BTreeSet<Domain>) {
+        let returns_at = self.rng.u32(..STEPS_OF_MAINTENANCE);
+        for step in 0..STEPS_OF_MAINTENANCE {
+            if let Some(machine) = successor.filter(|_| step == returns_at) {
+                self.model.set_power(machine, Power::Up);
+            }
+            self.check_membership(survived);
+            self.reconcile();
+        }
+        self.late.clear();
+        self.history.clear();
+        (self.model.machines.iter_mut()).for_each(|it| it.cordoned = false);
+        self.come_to_rest(survived);
     }
 
     /// Returns the machine that will come up in place of another one.
@@ -95,12 +109,19 @@ impl Walk<'_> {
     fn come_to_rest(&mut self, survived: &mut BTreeSet<Domain>) {
         let mut calm_days = 0;
         for _ in 0..super::STEPS_TO_SETTLE * 2 {
-            self.check_removal(&self.model.plan(), survived);
+            self.check_membership(survived);
             let plan = self.model.turn();
             self.record(&plan);
             self.model.pass(1);
             let model = &mut self.model;
-            if plan.stalled.is_some() && plan.summary.contains("Unschedulable") {
+            // A voter that is drained during a change of the pool may fail it. A person tries again.
+            if plan.notes.failed_rollout.is_some() && model.spec.template.starts_with("pool-") {
+                model.set_template(&format!("{}-again", model.spec.template));
+            }
+            let lacks_room = ["Unschedulable", "would weaken the spread"]
+                .iter()
+                .any(|it| plan.summary.contains(*it));
+            if plan.stalled.is_some() && lacks_room {
                 let lacks_member = model.voters().filter(|id| model.is_live(*id)).count()
                     < model.spec.replicas as usize
                     || model
@@ -135,6 +156,32 @@ impl Walk<'_> {
             calm_days += 3;
         }
         (self.model).require(false, "a cluster whose voters can all run comes to rest");
+    }
+
+    fn check_membership(&self, survived: &BTreeSet<Domain>) {
+        let plan = self.model.plan();
+        self.check_promotion(&plan);
+        self.check_removal(&plan, survived);
+    }
+
+    /// Three domains are enough for each size that these walks ask for.
+    fn check_promotion(&self, plan: &Plan) {
+        let model = &self.model;
+        let Some(Step::Promote { id, .. }) = plan.step else {
+            return;
+        };
+        let grows = plan.notes.founded
+            && model.voters().count() < model.spec.replicas as usize
+            && model.voters().all(|it| model.is_live(it));
+        for domain in Domain::ALL
+            .into_iter()
+            .filter(|it| grows && model.survives(*it))
+        {
+            model.require(
+                model.can_survive_with(domain, id),
+                "a scale-up never depends on a member that may not come",
+            );
+        }
     }
 
     /// Room may be gone when it is needed again, so the spread must not depend on a later move.

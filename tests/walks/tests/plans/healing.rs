@@ -11,7 +11,7 @@ type Fault = fn(&mut Model, u32);
 const LASTING_FAULTS: [(Fault, u32); 9] = [
     (Model::empty_disk, 0),
     (Model::delete_claim, 0),
-    (|model, at| model.set_flaw(at, Some(Flaw::RolledBack)), 0),
+    (|model, at| model.set_flaw(at, Some(Flaw::RolledBack)), 30),
     (|model, at| model.set_flaw(at, Some(Flaw::Damaged)), 20),
     (Model::freeze, 30),
     (|model, at| model.set_flaw(at, Some(Flaw::Hangs)), 30),
@@ -48,6 +48,29 @@ fn any_two_faults_among_five_members_are_healed() {
                 assert!(model.raft.leader.is_some());
             }
             assert_steady(&model);
+        }
+    }
+}
+
+#[test]
+fn a_restored_member_gets_time_to_regain_its_vote() {
+    // Whether another voter is unreachable, after how many seconds the vote returns, and the result.
+    for (is_other_down, seconds, is_replaced) in
+        [(false, 25, false), (false, 45, true), (true, 25, true)]
+    {
+        let mut model = Model::founded(5);
+        let before = disks(&model);
+        model.set_frozen(3, is_other_down);
+        model.set_flaw(1, Some(Flaw::RolledBack));
+        let taken = steps(&mut model, seconds);
+        if is_replaced {
+            assert!(taken.starts_with("StartReplacement Remove"), "{taken}");
+        } else {
+            assert_eq!(taken, "");
+            model.set_flaw(1, None);
+            assert_eq!(steps(&mut model, 60), "");
+            assert_steady(&model);
+            assert_eq!(disks(&model), before);
         }
     }
 }

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod admission;
+mod attempts;
 mod audition;
 mod backup_stop;
 mod certificates;
@@ -14,6 +16,7 @@ mod importing;
 mod incidents;
 mod levers;
 mod moved;
+mod placement;
 mod quarantine;
 mod quotas;
 mod recovery;

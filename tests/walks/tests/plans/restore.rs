@@ -140,7 +140,7 @@ fn the_new_cluster_awaits_only_members_that_were_running() {
         run_to(&mut model, fails_in);
         model.set_power(2, Power::Down);
         run_to(&mut model, Phase::Restoring);
-        assert_eq!(lockout(&mut model) > 20, is_awaited);
+        assert_eq!(lockout(&mut model) > 25, is_awaited);
     }
 }
 
@@ -288,6 +288,46 @@ fn pods_that_could_not_return_refuse_a_restore() {
     model.topology.get_or_insert_default();
     (model.machines[0].is_tainted, model.machines[2].is_tainted) = (true, true);
     assert_refused_at_once(model, "labels or taints");
+    let mut model = Model::founded(3);
+    model.admission.refusal = Some("a LimitRange".to_owned());
+    assert_refused_at_once(model, "a LimitRange");
+}
+
+#[test]
+fn a_member_that_does_not_return_refuses_the_restore() {
+    let lose_pod: fn(&mut Model) = |model| model.scarcity.pods = Some(2);
+    for hinder in [lose_pod, |model| model.machines[2].cordoned = true] {
+        let mut model = Model::founded(3);
+        model.ask_for_restore("id=1");
+        run_to(&mut model, Phase::Fencing);
+        run_until(&mut model, "DeletePod");
+        model.turn();
+        hinder(&mut model);
+        let (began, writes) = (model.now, model.restores.acknowledged);
+        run_to(&mut model, Phase::Refused);
+        let seconds = model.now.duration_since(began).as_secs();
+        assert_eq!(model.restores.acknowledged - writes, seconds);
+        let summary = model.notes.restore.as_ref().unwrap().summary();
+        assert!(summary.contains("demo-2 did not return"), "{summary}");
+        (model.scarcity.pods, model.machines[2].cordoned) = (None, false);
+        assert_serves(&mut model, 0);
+    }
+}
+
+#[test]
+fn a_restore_warns_of_each_check_that_it_lacks() {
+    for (replicas, has_dry_run, warnings) in
+        [(3, true, 0), (2, true, 1), (3, false, 1), (1, false, 2)]
+    {
+        let mut model = Model::founded(replicas);
+        model.admission.unavailable = (!has_dry_run).then(|| "no permission".to_owned());
+        for (options, phase) in [("id=1,dry-run", Phase::Proven), ("id=1", Phase::Done)] {
+            model.ask_for_restore(options);
+            run_to(&mut model, phase);
+            let proof = model.notes.restore.clone().unwrap().proof.unwrap();
+            assert_eq!(proof.warnings.len(), warnings, "{proof:?}");
+        }
+    }
 }
 
 #[test]

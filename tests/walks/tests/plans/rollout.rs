@@ -283,3 +283,37 @@ fn an_expired_certificate_does_not_risk_the_quorum() {
     model.set_template("t2");
     assert_eq!(steps(&mut model, 100), "");
 }
+
+#[test]
+fn a_rollout_waits_until_the_successor_could_start() {
+    let refuse: fn(&mut Model, bool) =
+        |model, is_on| model.admission.refusal = is_on.then(|| "a LimitRange".to_owned());
+    let taint: fn(&mut Model, bool) = |model, is_on| {
+        (model.machines.iter_mut()).for_each(|it| it.is_tainted = is_on);
+    };
+    for (hinder, obstacle, cause) in [
+        (refuse, Obstacle::RolloutFailed, "a LimitRange"),
+        (taint, Obstacle::PodUnschedulable, "labels or taints"),
+    ] {
+        let mut model = Model::founded(3);
+        hinder(&mut model, true);
+        model.set_template("v2");
+        assert_eq!(steps(&mut model, 100), "");
+        assert_stalled(&model, obstacle, cause, "skip-admission-check=true");
+        assert_eq!(model.plan().workload.unwrap().template, "t1");
+        hinder(&mut model, false);
+        assert!(model.run(400).contains(&"EvictPod"));
+        assert_steady(&model);
+    }
+}
+
+#[test]
+fn a_refusal_withholds_no_repair_from_a_broken_pod() {
+    let mut model = Model::founded(3);
+    model.set_template("crash");
+    run_until(&mut model, "EvictPod");
+    model.run(5);
+    model.admission.refusal = Some("a policy".to_owned());
+    assert!(model.run(400).contains(&"DeletePod"));
+    assert!(model.pods.values().all(|pod| pod.object.ready));
+}

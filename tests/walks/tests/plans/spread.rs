@@ -3,7 +3,7 @@ use raftery_walks::{Model, Power, Topology};
 
 use crate::{assert_steady, disks, plan_with, run_until, steps};
 
-fn cluster(replicas: u32, machines: usize, topology: Topology) -> Model {
+pub(crate) fn cluster(replicas: u32, machines: usize, topology: Topology) -> Model {
     let mut model = Model::new(replicas);
     model.machines.truncate(machines);
     model.topology = Some(topology);
@@ -201,4 +201,20 @@ fn a_scale_down_keeps_the_only_voter_of_a_zone() {
         assert!(model.voters().count() == 4 || model.survives(Domain::Zone));
     }
     assert_steady(&model);
+}
+
+#[test]
+fn a_scale_up_on_two_nodes_waits_for_both_new_members() {
+    let mut model = cluster(3, 2, Topology::default());
+    model.scarcity.claims = Some(4);
+    model.edit(|spec| spec.replicas = 5);
+    model.run(400);
+    assert_eq!(model.voters().count(), 3, "{}", model.plan());
+    let mut four = model.clone();
+    four.edit(|spec| spec.replicas = 4);
+    model.scarcity.claims = None;
+    for (mut model, size) in [(four, 4), (model, 5)] {
+        model.run(400);
+        assert_eq!(model.voters().count(), size, "{}", model.plan());
+    }
 }

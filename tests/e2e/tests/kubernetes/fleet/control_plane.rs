@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::PostParams;
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use raftery_e2e::api_server::ApiServer;
 use raftery_e2e::bare::{Cluster, Program};
@@ -28,7 +28,7 @@ pub(super) struct ControlPlane {
     pub(super) client: Client,
     pub(super) kubeconfig: PathBuf,
     _controllers: Process,
-    _server: ApiServer,
+    pub(super) server: ApiServer,
     _store: Cluster,
 }
 
@@ -47,7 +47,7 @@ impl ControlPlane {
         std::fs::write(&kubeconfig, server.kubeconfig().to_string())?;
         let mut command = Command::new(environment::tool("kube-controller-manager")?);
         command.arg("--kubeconfig").arg(&kubeconfig).args([
-            "--controllers=statefulset,deployment,replicaset,disruption,serviceaccount",
+            "--controllers=statefulset,deployment,replicaset,disruption,serviceaccount,resourcequota",
             "--leader-elect=false",
             "--secure-port=0",
             "--kube-api-qps=100",
@@ -62,7 +62,7 @@ impl ControlPlane {
             client,
             kubeconfig,
             _controllers: controllers,
-            _server: server,
+            server,
             _store: store,
         })
     }
@@ -94,7 +94,11 @@ async fn create_machines(client: &Client) -> Result<()> {
     for name in MACHINES {
         let status = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
         let node = json!({ "metadata": { "name": name }, "status": status });
-        create(&Api::<Node>::all(client.clone()), node).await?;
+        let nodes = Api::<Node>::all(client.clone());
+        create(&nodes, node).await?;
+        // The API server taints a new node as not ready, and no controller here removes that.
+        let ready = Patch::Merge(json!({ "spec": { "taints": null } }));
+        nodes.patch(name, &PatchParams::default(), &ready).await?;
     }
     let default = json!({ "storageclass.kubernetes.io/is-default-class": "true" });
     let class = json!({

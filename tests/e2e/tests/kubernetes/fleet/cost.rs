@@ -1,20 +1,25 @@
-//! Measures an operator with 1, 20 and 200 clusters, of which a tenth are broken.
+//! Measures an operator with 1, 20 and 200 clusters, of which a tenth are broken, and with 5,000 Nodes.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use k8s_openapi::api::core::v1::Node;
+use kube::Api;
 use kube::api::DeleteParams;
 use raftery_e2e::kube::Status;
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::process::run;
 use raftery_e2e::{procfs, wait};
 use serde_json::json;
 use tokio::time::sleep;
 use tokio::try_join;
 
 use super::cluster::{Fault, MEMBERS};
-use super::control_plane::ControlPlane;
-use super::{Fleet, Statuses, check_settled, check_steady, heal};
-use crate::READY_LIMIT;
+use super::control_plane::{ControlPlane, create};
+use super::{CONCURRENT_PATCHES, Fleet, Statuses, check_settled, check_steady, heal};
+use crate::{READY_LIMIT, REPLACED_LIMIT};
 
 const MEMORY_MIB_MAX: f64 = 128.0;
 /// For sound clusters without backup, users and monitoring.
@@ -23,6 +28,12 @@ const REQUESTS_PER_SECOND_MAX: f64 = 10.0;
 const HEALING_RATIO_MAX: u32 = 2;
 /// One cluster of 200 may cost this much more than one of 20. Quadratic growth would give 10.
 const GROWTH_RATIO_MAX: f64 = 1.5;
+
+/// The largest size that Kubernetes supports.
+const NODES: u32 = 5000;
+/// About as many as Node Feature Discovery sets.
+const LABELS_PER_NODE: u32 = 150;
+const NODES_PER_PAGE: u32 = 100;
 
 /// The operator looks at a new fault every second, for a minute.
 const BACKING_OFF: Duration = Duration::from_secs(60);
@@ -86,6 +97,64 @@ async fn two_hundred_plain_clusters_cost_little() -> Outcome {
     assert!(
         memory <= MEMORY_MIB_MAX && cpu <= CPU_PERCENT_MAX && requests <= REQUESTS_PER_SECOND_MAX
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an idle machine: CASE=fleet make soak"]
+async fn five_thousand_nodes_fit_through_an_api_server_restart() -> Outcome {
+    let mut plane = ControlPlane::start().await?;
+    create_labelled_nodes(&plane).await?;
+    let fleet = Fleet::start(&plane, "nodes", 1, &json!({})).await?;
+    wait_for_a_list_of_nodes(&plane).await?;
+    let before = fleet.operator.process.peak_memory_mib()?;
+    plane.server.restart().await?;
+    wait_for_a_list_of_nodes(&plane).await?;
+    fleet.wait_until_steady().await?;
+    let [memory, _, requests] = measure(&fleet).await?;
+    println!(
+        "figure: {NODES} Nodes with {LABELS_PER_NODE} labels: {before} MiB, {memory} MiB through a \
+         restart of the API server, {requests:.1} API requests/s"
+    );
+    assert!(memory <= MEMORY_MIB_MAX && requests <= REQUESTS_PER_SECOND_MAX);
+    Ok(())
+}
+
+async fn create_labelled_nodes(plane: &ControlPlane) -> Result<()> {
+    let api = Api::<Node>::all(plane.client.clone());
+    let feature = |n| format!("feature.node.kubernetes.io/cpu-cpuid.X{n}");
+    let node = |n| {
+        let name = format!("node-{n}");
+        let mut labels = BTreeMap::from_iter((1..LABELS_PER_NODE).map(|n| (feature(n), "true")));
+        labels.insert("kubernetes.io/hostname".to_owned(), name.as_str());
+        json!({ "metadata": { "name": name, "labels": labels } })
+    };
+    stream::iter(0..NODES)
+        .map(|n| create(&api, node(n)))
+        .buffer_unordered(CONCURRENT_PATCHES)
+        .try_collect::<()>()
+        .await
+}
+
+/// Counts the pages since the API server started. Only the operator reads all of them.
+async fn wait_for_a_list_of_nodes(plane: &ControlPlane) -> Result<()> {
+    let words = [
+        "apiserver_request_total{",
+        r#"code="200""#,
+        r#"resource="nodes""#,
+        r#"verb="LIST""#,
+    ];
+    wait::until("all Nodes are listed", REPLACED_LIMIT, async || {
+        sleep(Duration::from_secs(2)).await;
+        let metrics = run(&mut plane.server.kubectl(&["get", "--raw", "/metrics"])?.into()).await?;
+        let lines = (metrics.lines()).filter(|line| words.iter().all(|it| line.contains(it)));
+        let pages: u32 = lines
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<u32>().ok())
+            .sum();
+        ensure!(pages > NODES / NODES_PER_PAGE, "{pages} pages");
+        Ok(())
+    })
+    .await?;
     Ok(())
 }
 

@@ -4,41 +4,45 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::open_enum::OpenEnum;
+
 /// A restore in place.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct RestoreStatus {
+pub struct RestoreStatus {
     /// The annotation raftery.dev/restore, without dry-run, discard and cancel.
-    pub(crate) request: String,
+    pub request: String,
     /// Clients are locked out from Fencing to Restoring. Held: the last write cannot be verified.
     /// After Refused and Cancelled, the cluster has its old data.
-    pub(crate) phase: RestorePhase,
+    #[schemars(default = "RestorePhase::default")]
+    pub phase: OpenEnum<RestorePhase>,
     /// Describes the phase, with the cause of a failure.
-    pub(crate) message: String,
+    pub message: String,
     /// The long step that is running. It changes at most every five seconds within a phase.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) progress: Option<RestoreProgress>,
+    pub progress: Option<RestoreProgress>,
     /// The commands that confirm, cancel or undo the restore.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) advice: Option<String>,
+    pub advice: Option<String>,
     /// If true, the restore stops after the test restore.
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
     /// If true, the old data is deleted even if its last write cannot be verified.
-    pub(crate) discard: bool,
+    pub discard: bool,
     /// The result of the test restore.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) target: Option<RestoreTarget>,
+    pub target: Option<RestoreTarget>,
     /// The cluster's revision at the time of the test restore.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) revision_before: Option<i64>,
+    pub revision_before: Option<i64>,
     /// The state in the backup that has the old data. Restore this state to roll back the restore.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) undo: Option<RestoreUndo>,
+    pub undo: Option<RestoreUndo>,
 }
 
 /// Phase of a restore in place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) enum RestorePhase {
+#[expect(missing_docs, reason = "the field describes them in the CRD")]
+pub enum RestorePhase {
     #[default]
     Proving,
     Proven,
@@ -55,58 +59,71 @@ pub(crate) enum RestorePhase {
 /// A long step of a restore in place.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct RestoreProgress {
+pub struct RestoreProgress {
     /// The name of the step.
-    pub(crate) step: String,
+    pub step: String,
     /// The finished part of the step, if its size is known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) percent: Option<i32>,
+    pub percent: Option<i32>,
     /// The estimated time from updatedAt to the end of the step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) seconds_left: Option<i64>,
+    pub seconds_left: Option<i64>,
     /// The finished part at startedAt.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) start_percent: Option<i32>,
+    pub start_percent: Option<i32>,
     /// When the operator first saw the step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) started_at: Option<Time>,
+    pub started_at: Option<Time>,
     /// When these values last changed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) updated_at: Option<Time>,
+    pub updated_at: Option<Time>,
 }
 
 /// The data that the cluster gets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(crate) struct RestoreTarget {
+pub struct RestoreTarget {
     /// The history of the backup that has the data.
-    pub(crate) history: String,
+    pub history: String,
     /// The newest restored revision.
-    pub(crate) revision: i64,
+    pub revision: i64,
     /// No restored write is later.
-    pub(crate) time: String,
+    pub time: String,
     /// The number of keys.
-    pub(crate) keys: i64,
+    pub keys: i64,
     /// The number of users.
-    pub(crate) users: i64,
+    pub users: i64,
     /// The size of the data, counted in the same way as for the quota.
-    pub(crate) bytes: i64,
+    pub bytes: i64,
     /// Warnings of the test restore.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The last write before a restore.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(crate) struct RestoreUndo {
+pub struct RestoreUndo {
     /// The history of the backup that has the write.
-    pub(crate) history: String,
+    pub history: String,
     /// Its revision.
-    pub(crate) revision: i64,
+    pub revision: i64,
 }
 
 impl RestoreStatus {
-    pub(crate) fn describe(&self) -> String {
+    /// Returns whether the restore is done, or will never be.
+    pub fn has_ended(&self) -> bool {
+        use RestorePhase::{Cancelled, Done, Refused};
+        matches!(self.phase.known(), Some(Done | Refused | Cancelled))
+    }
+
+    /// Returns whether the volumes still have the data from before the restore.
+    pub fn keeps_old_data(&self) -> bool {
+        use RestorePhase::{Done, Replacing, Restoring};
+        !matches!(self.phase.known(), Some(Replacing | Restoring | Done))
+    }
+
+    /// Returns the message, followed by the advice.
+    pub fn describe(&self) -> String {
         match &self.advice {
             Some(advice) => format!("{}. {advice}", self.message),
             None => self.message.clone(),

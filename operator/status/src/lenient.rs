@@ -1,12 +1,12 @@
 //! Reads a status that another version of the operator wrote. What cannot be read is left out,
-//! because the operator can rebuild it from the nodes and the claims.
+//! because the rest is still useful, and the operator can rebuild it from the nodes and the claims.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 /// Reads the valid items of a list.
-pub(super) fn items<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+pub fn items<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
     let list = Value::deserialize(deserializer)?;
@@ -15,7 +15,7 @@ pub(super) fn items<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 }
 
 /// Reads the valid fields of a struct whose fields all have defaults.
-pub(super) fn fields<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
+pub fn fields<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     let mut object = Value::deserialize(deserializer)?;
