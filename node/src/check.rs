@@ -14,6 +14,7 @@ use raftery_config::{CertificateSource, ConfigError, LogOutput, NodeConfig};
 use raftery_etcd_file::EtcdFile;
 use raftery_fs::RealFs;
 use raftery_login::JwtKeys;
+use raftery_replica::memory::container_limit_bytes;
 use rustix::fs::{Access, access};
 
 use self::peer_urls::Finding;
@@ -97,8 +98,10 @@ fn check(mut config: NodeConfig) -> Result<()> {
             );
         }
     }
-    if config.import.file.is_some() {
-        drop(open_source(&config, None)?);
+    if config.import.file.is_some()
+        && let Some(source) = open_source(&config, None)?
+    {
+        print(&source.prepared.memory(container_limit_bytes())?.to_string());
     }
     let snapshot = (config.import.file.as_ref()).filter(|file| has_data && file.is_file());
     if let Some(file) = snapshot {

@@ -9,13 +9,14 @@
 
 mod arrival;
 mod retire;
+mod shortage;
 mod source;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_import::{Prepared, SendError, Sender, send_within};
+use raftery_import::{ImportMemory, Prepared, SendError, Sender, send_within};
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{Progress, StepRequest};
 use raftery_replica::handle::Handle;
@@ -25,6 +26,7 @@ use tonic::Status;
 use tracing::{debug, error, info, warn};
 
 pub(crate) use self::arrival::Arrival;
+use self::shortage::MemoryShortage;
 pub(crate) use self::source::{ImportStartError, Source, adopt_members, has_source, open_source};
 
 const CHECK_PERIOD: Duration = Duration::from_millis(50);
@@ -99,6 +101,7 @@ async fn reopen(handle: &Handle) -> Option<Prepared> {
 async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
     let (mut done_bytes, mut progressed_at) = (0, Instant::now());
     let (mut report, mut has_staged) = (reporter(), false);
+    let mut shortage: Option<MemoryShortage<'_>> = None;
     while let Some(now) = handle
         .import_progress()
         .await
@@ -121,7 +124,9 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                  --drop-users. Another member or `raftery import` must send it"
             );
         }
-        match prepared.as_ref().filter(|_| now.source.is_some()) {
+        shortage.take_if(|it| has_progressed || it.may_be_over());
+        let may_send = now.source.is_some() && shortage.is_none();
+        match prepared.as_ref().filter(|_| may_send) {
             Some(own) if is_own_turn => {
                 let call = |request| import_step(handle.clone(), request);
                 let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
@@ -135,8 +140,14 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                         );
                     }
                     Err(error) => {
-                        error!("the import has failed: {:#}", anyhow::Error::from(error));
-                        prepared = None;
+                        if let SendError::Refused(status) = &error
+                            && ImportMemory::is_lacking(status)
+                        {
+                            shortage = Some(MemoryShortage::begin(handle, status));
+                        } else {
+                            error!("the import has failed: {:#}", anyhow::Error::from(error));
+                            prepared = None;
+                        }
                         // The steps that were just sent are no news.
                         done_bytes = handle.import_progress().await.unwrap_or(now).done_bytes;
                     }

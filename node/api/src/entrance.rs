@@ -51,7 +51,9 @@ use crate::etcd::kv::check_encoded_request;
 use crate::methods::{
     Kind, LEASE_MESSAGE_BYTES_MAX, Method, Right, ServedBy, Service, message_bytes_max,
 };
-use crate::server::long_stream::{StreamPlaces, requires_leader};
+use crate::server::long_stream::{
+    LEADER_CHECK_PERIOD, StreamPlaces, awaits_leader, requires_leader,
+};
 use crate::server::messages::{HEAD_BYTES, Messages, Reception};
 use crate::server::stream_move::{GO_CLIENT_VERSION, StreamMove};
 use crate::server::tls::NodeTls;
@@ -230,11 +232,11 @@ impl Entrance {
         terms: Terms<'_>,
         login: Option<Login>,
     ) -> Result<Call, Status> {
-        if Admission::of(self.handle(), terms.method).is_none()
-            && !(bootstrap::is_under_way(self.handle()) && terms.method.waits_for_move())
-            && !self.handle().holds_clients()
-            && let Some(login) = login
-        {
+        let must_wait = Admission::of(self.handle(), terms.method).is_some()
+            || (bootstrap::is_under_way(self.handle()) && terms.method.waits_for_move())
+            || self.handle().holds_clients()
+            || awaits_leader(self.handle(), request.headers());
+        if !must_wait && let Some(login) = login {
             return self.route(request, terms, login);
         }
         let (entrance, account) = (self.clone(), Arc::clone(terms.account));
@@ -267,6 +269,9 @@ impl Entrance {
         if let Some(admission) = Admission::of(self.handle(), terms.method) {
             let admitted = admission.wait(self.handle()).await;
             admitted.map_err(|error| refusal(error, terms.method, request.headers()))?;
+        }
+        while awaits_leader(self.handle(), request.headers()) {
+            tokio::time::sleep(LEADER_CHECK_PERIOD).await;
         }
         let (logins, headers) = (&self.port.logins, request.headers());
         let login = login::establish(logins, &self.certificate, terms.method, headers).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftery_replica::handle::Handle;
-use raftery_replica::memory::container_limit_bytes;
+use raftery_replica::memory::{container_kernel_bytes, container_limit_bytes};
 
 use crate::process;
 
@@ -14,8 +14,12 @@ const INTERVAL_MILLIS_MAX: u64 = 1_000;
 
 /// Keeps the memory for clients in step with what the rest of the member uses.
 pub async fn monitor_memory(handle: Handle) {
+    let (mut anonymous, mut kernel) = (0, 0);
     while handle.client_memory().is_limited() {
-        let bytes = process::anonymous_bytes().unwrap_or(0);
+        // Without a free file descriptor, the previous measurement stands.
+        anonymous = process::anonymous_bytes().unwrap_or(anonymous);
+        kernel = container_kernel_bytes().unwrap_or(kernel);
+        let bytes = anonymous + kernel;
         handle.balance_memory(bytes);
         let free = container_limit_bytes()
             .unwrap_or(u64::MAX)

@@ -1,9 +1,11 @@
 //! Sockets, TLS, connections, limits and framing. Nothing here knows a service.
 
 mod authority;
+mod backlog;
 pub(crate) mod bootstrap;
 mod caller_address;
 mod connection;
+mod connection_stream;
 pub(crate) mod deadline;
 mod frame_head;
 pub(crate) mod framing;

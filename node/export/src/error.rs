@@ -6,6 +6,11 @@ use std::time::Duration;
 
 use mongodb::error::{Error as DriverError, ErrorKind};
 
+/// [`crate::ExportStatus::is_denied`] recognises these words.
+pub(crate) const DENIED: &str = "denied access";
+/// [`crate::ExportStatus::full_volume_mib`] reads the size after these words. Operators before 0.12.0 also do.
+pub(crate) const VOLUME_OF: &str = "MongoDB's volume of";
+
 /// Why an export failed. Retrying can cure every variant except [`ExportError::ForeignDocument`].
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
@@ -58,7 +63,7 @@ pub enum ExportError {
     },
     /// User or password are wrong, or the user lacks the permission to write.
     #[error(
-        "MongoDB at {servers} denied access: {why}; check user and password, and grant the role \
+        "MongoDB at {servers} {DENIED}: {why}; check user and password, and grant the role \
          readWrite"
     )]
     Auth {
@@ -97,7 +102,7 @@ pub enum ExportError {
     },
     /// More documents would take the space that MongoDB needs to keep running.
     #[error(
-        "the export pauses until there is room: MongoDB's volume of {total_mib} MiB is nearly \
+        "the export pauses until there is room: {VOLUME_OF} {total_mib} MiB is nearly \
          full, and {reserve_mib} MiB must stay free. {remedy}"
     )]
     NearlyFull {

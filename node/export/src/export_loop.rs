@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use raftery_ledger::LedgerRow;
 use tokio::sync::watch;
 
-use crate::error::with_causes;
+use crate::error::{DENIED, VOLUME_OF, with_causes};
 use crate::exporter::Exporter;
 use crate::members::Roster;
 use crate::tls::MongodbTls;
@@ -120,6 +120,26 @@ pub struct ExportStatus {
     pub pending: u64,
     /// Time of the last success by this node's wall clock, in milliseconds since 1970.
     pub last_success_unix_ms: Option<u64>,
+}
+
+impl ExportStatus {
+    /// Returns true if MongoDB has refused the credentials or the permissions of the last attempt.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        (self.last_error.as_ref()).is_some_and(|it| it.contains(DENIED))
+    }
+
+    /// Returns the size of MongoDB's file system if it is nearly full.
+    #[must_use]
+    pub fn full_volume_mib(&self) -> Option<u64> {
+        self.last_error
+            .iter()
+            .chain(&self.warning)
+            .find_map(|text| {
+                let (_, rest) = text.split_once(VOLUME_OF)?;
+                rest.split_whitespace().next()?.parse().ok()
+            })
+    }
 }
 
 /// Exports batches while this node is the leader.

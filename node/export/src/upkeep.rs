@@ -6,7 +6,7 @@ use mongodb::bson::{DateTime, doc};
 use raftery_ledger::LedgerRow;
 
 use crate::archive::Archive;
-use crate::error::{ExportError, with_causes};
+use crate::error::{ExportError, VOLUME_OF, with_causes};
 use crate::indexes::IndexKeeper;
 use crate::members::{MemberKeeper, Roster};
 use crate::space::{Course, Space};
@@ -156,9 +156,8 @@ impl Upkeep {
         let has_room = match space.course(self.drops_oldest) {
             Course::Export => true,
             Course::Warn => {
-                // The operator reads the size in this text, and in that of `NearlyFull`.
                 return Ok(Some(format!(
-                    "MongoDB's volume of {total_mib} MiB has room for less than {} MiB of \
+                    "{VOLUME_OF} {total_mib} MiB has room for less than {} MiB of \
                      documents, after which the export pauses. {remedy}",
                     space.warning_bytes() >> 20
                 )));

@@ -1,6 +1,7 @@
 //! The failures of an import, and which of them another attempt may overcome.
 
 use raftery_etcd_file::FileError;
+use raftery_proto::Failure;
 use tonic::{Code, Status};
 
 use crate::obstacles::Obstacle;
@@ -55,12 +56,14 @@ impl From<SourceError<FileError>> for SendError {
 
 /// etcd's error for a lack of space reads as if only the quota could cause it.
 fn remedy(status: &Status) -> &'static str {
-    if status.message().contains("database space exceeded") {
-        "A member's disk or the quota is full, and `raftery status` says which. Make room there. "
-    } else if status.message().contains("its disk is full") {
-        "A quorum with enough space is sufficient if --endpoints lists its members. "
-    } else {
-        ""
+    match Failure::of(status) {
+        Failure::NoSpace | Failure::MemoryFull => {
+            "A member's disk or the quota is full, and `raftery status` says which. Make room there. "
+        }
+        Failure::DiskFull => {
+            "A quorum with enough space is sufficient if --endpoints lists its members. "
+        }
+        _ => "",
     }
 }
 

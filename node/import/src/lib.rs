@@ -11,6 +11,7 @@
 
 mod batches;
 mod error;
+mod memory;
 mod obstacles;
 mod packed;
 mod patience;
@@ -26,6 +27,7 @@ mod sender_test;
 
 pub use self::batches::{RECORD_OVERHEAD_BYTES, encode};
 pub use self::error::{SendError, SourceError};
+pub use self::memory::{FitError, ImportMemory};
 pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};

@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
+use raftery_state::{Growth, MemoryNeed};
 
 use crate::batches::RECORD_OVERHEAD_BYTES;
+use crate::memory::{FitError, ImportMemory, room};
 use crate::obstacles::{LEASES_MAX, Obstacle, describe_large_write};
 use crate::packed::{UnpackError, Unpacker};
 use crate::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
@@ -41,6 +43,8 @@ pub struct Prepared {
     file: Arc<EtcdFile>,
     /// Says for each write of the file whether it is left out. Empty if none is.
     dropped: Vec<bool>,
+    /// The size of the keys of all writes in the file.
+    key_bytes: u64,
     leases: Vec<pb::Lease>,
     /// `None` if the file has no users and no roles, or if they are dropped.
     pub users: Option<pb::Users>,
@@ -189,6 +193,7 @@ impl Prepared {
         let mut live = Self {
             file: Arc::clone(&self.file),
             dropped,
+            key_bytes: self.key_bytes,
             leases: self.leases.clone(),
             users: self.users.clone(),
             source: self.source,
@@ -201,6 +206,44 @@ impl Prepared {
         let source = tally.finish(self.ending()).source;
         live.source = source;
         Ok((source != self.source).then_some(live))
+    }
+
+    /// Reads all writes again to calculate their memory. This blocks, and takes less memory than a member with this
+    /// limit has for its index. The result is rough if the data exceeds the limit.
+    ///
+    /// # Errors
+    /// If the file has become unreadable.
+    pub fn memory(&self, limit_bytes: Option<u64>) -> Result<ImportMemory, FileError> {
+        let (total_bytes, leases) = (self.stage().total_bytes, self.source.leases.into());
+        ImportMemory::of(self.records(), total_bytes, leases, limit_bytes)
+    }
+
+    /// Returns what to import into members with this memory limit: this source, or [`Prepared::without_history`] if
+    /// the history may not fit. This blocks. A cluster that has begun an import takes no other source.
+    ///
+    /// # Errors
+    /// See [`FitError`].
+    pub fn fit_into(self, limit_bytes: u64) -> Result<Self, FitError> {
+        let room = room(limit_bytes, Growth::Import);
+        // The file isn't read again if there is room for a new key in each write. Size classes add up to a quarter.
+        let items = self.source.records + u64::from(self.source.leases);
+        if items * MemoryNeed::CREATE.bytes + self.key_bytes / 4 * 5 <= room {
+            return Ok(self);
+        }
+        let memory = self.memory(Some(limit_bytes))?;
+        if memory.max_bytes > room
+            && self.dropped.is_empty()
+            && let Some(live) = self.without_history_within(limit_bytes)?
+        {
+            return live.fit_into(limit_bytes);
+        }
+        match memory.min_bytes <= room {
+            true => Ok(self),
+            false => Err(FitError::NoMemory {
+                limit_bytes,
+                memory,
+            }),
+        }
     }
 
     /// Returns the writes to import, oldest first.
@@ -243,15 +286,17 @@ impl Prepared {
             }
             scan.join().unwrap_or_else(|panic| resume_unwind(panic))
         });
+        let (description, key_bytes) = described?;
         let Description {
             source,
             leases,
             users,
-        } = described?;
+        } = description;
         on_progress(total, total);
         Ok(Self {
             file: Arc::new(file),
             dropped: Vec::new(),
+            key_bytes,
             leases,
             users,
             source,
@@ -293,12 +338,12 @@ impl RecordSource for Prepared {
     }
 }
 
-/// Checks all contents of a file. `scanned` follows the size of the records so far.
+/// Checks all contents of a file, and also returns the size of its keys. `scanned` follows the size of the records.
 fn describe(
     file: &EtcdFile,
     options: Options,
     scanned: &AtomicU64,
-) -> Result<Description, PrepareError> {
+) -> Result<(Description, u64), PrepareError> {
     let ending = Ending {
         revision: 1,
         users: (!options.drop_users).then(|| file.users()).transpose()?,
@@ -306,7 +351,7 @@ fn describe(
         compact_revision: file.compact_revision()?,
         bump: options.bump_revision,
     };
-    let (mut tally, mut last) = (Tally::default(), None);
+    let (mut tally, mut last, mut key_bytes) = (Tally::default(), None, 0);
     for record in file.records() {
         let record = record?;
         let revision = record.revision;
@@ -323,9 +368,10 @@ fn describe(
             return Err(FileError::Damaged(what).into());
         }
         tally.add(&record);
+        key_bytes += record.key.len() as u64;
         scanned.store(tally.0.bytes, Ordering::Relaxed);
     }
-    Ok(tally.finish(ending))
+    Ok((tally.finish(ending), key_bytes))
 }
 
 /// Says for each write whether it is a delete, or followed by another write of its key.

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position, Progress, StepRequest};
+use raftery_state::MemoryShares;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
@@ -23,9 +24,6 @@ const ADOPT_PERIOD: Duration = Duration::from_millis(20);
 /// A connection can break without notice. Steps that read or sync all data get more time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 const HASHED_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
-/// Several steps are in memory at once, each at a multiple of its size. So those under way take at most 1/256 of a
-/// memory limit.
-const STEP_MEMORY_FRACTION: u64 = 256;
 /// No record follows this position.
 const END: Position = Position {
     revision: i64::MAX,
@@ -80,7 +78,7 @@ where
     /// Lets the sender share a memory limit with the imported keys.
     #[must_use]
     pub fn within(mut self, limit_bytes: u64) -> Self {
-        self.step_bytes_max = (limit_bytes / STEP_MEMORY_FRACTION) as usize;
+        self.step_bytes_max = MemoryShares::of(limit_bytes).import_steps_max() as usize;
         self
     }
 

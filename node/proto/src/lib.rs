@@ -15,8 +15,10 @@
 
 pub mod codec;
 mod config;
+pub mod failure;
 mod item_limit;
 
+pub use self::failure::{Failure, QUOTA_TRAILER};
 pub use self::item_limit::txn_has_more_items;
 
 /// The encoded `FileDescriptorSet` of all protocols.
@@ -24,9 +26,6 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors"
 
 /// With this metadata, `Maintenance.Snapshot` sends only leases and users. etcd ignores it.
 pub const SNAPSHOT_WITHOUT_KEYS: &str = "raftery-without-keys";
-
-/// The trailer that names the rule of a prefix quota which has refused a write.
-pub const QUOTA_TRAILER: &str = "raftery-quota";
 
 /// The errors of a quarantined member contain this text, and so does an entry of `errors` in its `Maintenance.Status`.
 pub const QUARANTINED: &str = "this member is quarantined";

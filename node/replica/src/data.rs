@@ -14,4 +14,3 @@ pub mod salvage;
 pub(crate) mod state_lock;
 pub(crate) mod trial;
 pub mod volume;
-pub(crate) mod working_memory;

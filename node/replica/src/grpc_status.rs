@@ -1,7 +1,7 @@
 //! Translates errors to etcd's gRPC codes and messages. Clients recognise errors by the message, so it
 //! must be exactly that of etcd's `rpctypes/error.go`.
 
-use raftery_proto::QUOTA_TRAILER;
+use raftery_proto::failure::{self, Failure, QUOTA_TRAILER, TOO_MANY_REQUESTS};
 use raftery_raft::ConfChangeError;
 use raftery_state::auth::AuthError;
 use raftery_state::{ImportError, LeaseError, MembershipError, QuotaRuleError};
@@ -13,9 +13,6 @@ use crate::error::RequestError;
 /// The message by which a follower recognises that the member it asked isn't the leader, so that the
 /// request had no effect there.
 pub const NOT_LEADER: &str = "etcdserver: not leader";
-
-/// etcd's text for a passing refusal.
-const TOO_MANY_REQUESTS: &str = "too many requests";
 
 impl From<RequestError> for Status {
     fn from(error: RequestError) -> Self {
@@ -30,7 +27,7 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Store(StoreError::KeyNotFound) => (Code::InvalidArgument, "key not found"),
         RequestError::Store(StoreError::LeaseNotFound { .. })
         | RequestError::Lease(LeaseError::NotFound(_)) => {
-            (Code::NotFound, "requested lease not found")
+            (Code::NotFound, failure::LEASE_NOT_FOUND)
         }
         RequestError::Lease(LeaseError::Exists(_)) => {
             (Code::FailedPrecondition, "lease already exists")
@@ -38,20 +35,17 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Lease(LeaseError::TtlOutOfRange(_)) => {
             (Code::OutOfRange, "too large lease TTL")
         }
-        RequestError::Lease(LeaseError::TooMany)
-        | RequestError::NoMemory
-        | RequestError::DeleteExceedsMemory => {
+        RequestError::NoMemory => {
+            return Failure::MemoryFull.mark(raftery_status(Code::ResourceExhausted, error));
+        }
+        RequestError::Lease(LeaseError::TooMany) | RequestError::DeleteExceedsMemory => {
             return raftery_status(Code::ResourceExhausted, error);
         }
-        RequestError::Store(StoreError::Compacted { .. }) => (
-            Code::OutOfRange,
-            "mvcc: required revision has been compacted",
-        ),
-        RequestError::Store(StoreError::FutureRevision { .. }) => (
-            Code::OutOfRange,
-            "mvcc: required revision is a future revision",
-        ),
-        RequestError::TooLarge { .. } => (Code::InvalidArgument, "request is too large"),
+        RequestError::Store(StoreError::Compacted { .. }) => (Code::OutOfRange, failure::COMPACTED),
+        RequestError::Store(StoreError::FutureRevision { .. }) => {
+            (Code::OutOfRange, failure::FUTURE_REVISION)
+        }
+        RequestError::TooLarge { .. } => (Code::InvalidArgument, failure::REQUEST_TOO_LARGE),
         RequestError::Store(
             StoreError::DeletesTooMuch { .. } | StoreError::KeepsTooMuch { .. },
         ) => {
@@ -68,12 +62,12 @@ pub fn to_status(error: &RequestError) -> Status {
             status.metadata_mut().insert("raftery-pool", pool);
             return status;
         }
-        RequestError::NoSpace => (Code::ResourceExhausted, "mvcc: database space exceeded"),
+        RequestError::NoSpace => (Code::ResourceExhausted, failure::NO_SPACE),
         RequestError::PrefixFull(rule) => return prefix_full(rule),
         RequestError::QuotaRule(refusal) => return quota_change(refusal),
         RequestError::Corrupt => (Code::DataLoss, "corrupt cluster"),
         RequestError::TooManyRequests => (Code::ResourceExhausted, TOO_MANY_REQUESTS),
-        RequestError::NoLeader => (Code::Unavailable, "no leader"),
+        RequestError::NoLeader => (Code::Unavailable, failure::NO_LEADER),
         RequestError::LeaderChanged => (Code::Unavailable, "leader changed"),
         RequestError::TimedOut => (Code::Unavailable, "request timed out"),
         RequestError::LeaderFailed => (
@@ -90,7 +84,7 @@ pub fn to_status(error: &RequestError) -> Status {
         ),
         RequestError::InvalidClientVersion => (Code::InvalidArgument, "invalid client api version"),
         RequestError::Stopped => (Code::Unavailable, "server stopped"),
-        RequestError::Learner => (Code::FailedPrecondition, "rpc not supported for learner"),
+        RequestError::Learner => (Code::FailedPrecondition, failure::LEARNER),
         RequestError::NotLeader { .. } => {
             return Status::failed_precondition(NOT_LEADER);
         }
@@ -126,7 +120,7 @@ pub fn to_status(error: &RequestError) -> Status {
 /// whatever the code is. So `too many requests` gets another code and another text. Other errors stay as they are.
 #[must_use]
 pub fn for_resuming(status: Status) -> Status {
-    if status.message().strip_prefix("etcdserver: ") != Some(TOO_MANY_REQUESTS) {
+    if Failure::of(&status) != Failure::Busy {
         return status;
     }
     let message = format!("{}; try again", status.message());
@@ -206,7 +200,7 @@ fn invalid_request(error: InvalidRequest) -> (Code, &'static str) {
         InvalidRequest::EmptyKey => "key is not provided",
         InvalidRequest::ValueProvided => "value is provided",
         InvalidRequest::LeaseProvided => "lease is provided",
-        InvalidRequest::TooManyOps => "too many operations in txn request",
+        InvalidRequest::TooManyOps => failure::TOO_MANY_OPS,
         InvalidRequest::DuplicateKey => "duplicate key given in txn request",
         InvalidRequest::InvalidSortOption => "invalid sort option",
         InvalidRequest::MissingOperation => "key not found",
@@ -216,7 +210,7 @@ fn invalid_request(error: InvalidRequest) -> (Code, &'static str) {
 
 fn membership_change(error: &MembershipError) -> Status {
     let text = match error {
-        MembershipError::Conf(ConfChangeError::AlreadyMember(_)) => "member ID already exist",
+        MembershipError::Conf(ConfChangeError::AlreadyMember(_)) => failure::MEMBER_EXISTS,
         MembershipError::Conf(ConfChangeError::WasRemoved(_) | ConfChangeError::NotMember(_)) => {
             return etcd_status(Code::NotFound, "member not found");
         }
@@ -227,15 +221,13 @@ fn membership_change(error: &MembershipError) -> Status {
             "can only promote a learner member which is in sync with leader"
         }
         MembershipError::Conf(ConfChangeError::LastVoter(_) | ConfChangeError::NoVoterLeft)
-        | MembershipError::NotEnoughStarted { .. } => {
-            "re-configuration failed due to not enough started members"
-        }
+        | MembershipError::NotEnoughStarted { .. } => failure::TOO_FEW_STARTED,
         MembershipError::Unhealthy { .. } => {
-            return etcd_status(Code::Unavailable, "unhealthy cluster");
+            return etcd_status(Code::Unavailable, failure::UNHEALTHY);
         }
-        MembershipError::PeerUrlTaken(_) => "Peer URLs already exists",
+        MembershipError::PeerUrlTaken(_) => failure::PEER_URL_EXISTS,
         MembershipError::InvalidUrl(_) => {
-            return etcd_status(Code::InvalidArgument, "given member URLs are invalid");
+            return etcd_status(Code::InvalidArgument, failure::BAD_PEER_URLS);
         }
         MembershipError::TooManyLearners => "too many learner members in cluster",
         // Clients retry after this code, which is the right thing to do here.
@@ -598,6 +590,26 @@ mod tests {
             let status = Status::from(error.clone());
             assert_eq!(status.code(), code, "{error:?}");
             assert_eq!(status.message(), format!("etcdserver: {text}"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn clients_classify_the_errors_of_a_member() {
+        for (error, failure) in [
+            (RequestError::NoMemory, Failure::MemoryFull),
+            (RequestError::PrefixFull("a".into()), Failure::PrefixFull),
+            (RequestError::PoolFull("logins"), Failure::Busy),
+            (RequestError::Auth(AuthError::UserEmpty), Failure::NoUser),
+            (
+                RequestError::Auth(AuthError::OldRevision),
+                Failure::BadLogin,
+            ),
+            (
+                RequestError::Auth(AuthError::NotEnabled),
+                Failure::AuthDisabled,
+            ),
+        ] {
+            assert_eq!(Failure::of(&to_status(&error)), failure, "{error:?}");
         }
     }
 

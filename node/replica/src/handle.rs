@@ -157,6 +157,9 @@ impl Handle {
     pub fn balance_memory(&self, process_bytes: u64) {
         let stored = (self.running_cell().get()).map_or(0, |it| it.shared.stored_memory_bytes());
         (self.client_memory()).balance(std::time::Instant::now(), stored, process_bytes);
+        if let Some(running) = self.running_cell().get() {
+            (running.memory_gate).set_critical(self.client_memory().critical_for());
+        }
     }
 
     /// Returns the running member, once the node has its identity.
@@ -362,6 +365,15 @@ impl Handle {
         self.running_cell()
             .get()
             .is_some_and(|running| running.shared.is_open())
+    }
+
+    /// Returns true during the first election timeout without a leader. A member of etcd wouldn't have noticed the
+    /// loss of its leader yet.
+    #[must_use]
+    pub fn expects_leader(&self) -> bool {
+        let running = self.running_cell().get();
+        let time = running.and_then(|it| it.shared.time_without_leader());
+        time.is_some_and(|time| time < self.config().election_timeout)
     }
 
     /// Returns true if a leader is known.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raftery_state::{MemoryLimit, MemoryNeed, MemoryVerdict};
+use raftery_state::{Growth, MemoryLimit, MemoryNeed, MemoryVerdict};
 use tokio::time::Instant;
 
 use crate::error::RequestError;
@@ -15,6 +15,9 @@ use crate::shared_status::SharedStatus;
 
 /// How often a waiting write is judged again. A sweep frees memory without applying an entry.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
+/// While the process is about to reach its limit, new keys wait for so long. By then the clients have given way, so
+/// whatever fills the memory stays.
+const CRITICAL_WAIT_MS: u64 = 3_000;
 
 #[derive(Debug)]
 pub(crate) struct MemoryGate {
@@ -23,6 +26,8 @@ pub(crate) struct MemoryGate {
     limit_bytes: AtomicU64,
     quota_settings: QuotaSettings,
     in_flight_bytes: AtomicU64,
+    /// For how long the process has been about to reach its limit; 0 if it is not.
+    critical_ms: AtomicU64,
     refusals: Counter,
     pub(crate) compactions: Counter,
 }
@@ -45,6 +50,7 @@ impl MemoryGate {
             limit_bytes: container_limit_bytes().unwrap_or(0).into(),
 quota_settings,
             in_flight_bytes: AtomicU64::new(0),
+            critical_ms: AtomicU64::new(0),
             refusals: metrics.get(
                 "raftery_stored_memory_refusals",
                 "Number of writes that were refused because the stored state has reached a voter's memory limit",
@@ -59,6 +65,16 @@ quota_settings,
     pub(crate) fn set_limit(&self, bytes: Option<u64>) {
         self.limit_bytes
             .store(bytes.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_critical(&self, time: Option<Duration>) {
+        let millis = time.map_or(0, |time| time.as_millis() as u64 + 1);
+        self.critical_ms.store(millis, Ordering::Relaxed);
+    }
+
+    /// Returns true if new keys are refused because of the process, whatever the stored state takes.
+    pub(crate) fn is_process_full(&self) -> bool {
+        self.critical_ms.load(Ordering::Relaxed) > CRITICAL_WAIT_MS
     }
 
     pub(crate) fn limit(&self) -> Option<MemoryLimit> {
@@ -79,7 +95,12 @@ quota_settings,
         let admitted = AdmittedWrite { gate, bytes };
         let judge = |limit: MemoryLimit| limit.judge(self.shared.memory.get(), others, need);
         match self.limit().map(judge) {
-            None | Some(MemoryVerdict::Admit) => Ok(admitted),
+            None | Some(MemoryVerdict::Admit) if need.growth != Growth::Create => Ok(admitted),
+            None | Some(MemoryVerdict::Admit) => match self.critical_ms.load(Ordering::Relaxed) {
+                0 => Ok(admitted),
+                1..=CRITICAL_WAIT_MS => Err(MemoryVerdict::Wait),
+                _ => Err(MemoryVerdict::Full),
+            },
             Some(verdict) => Err(verdict),
         }
     }

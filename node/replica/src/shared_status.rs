@@ -33,6 +33,8 @@ pub struct SharedStatus {
     is_established_leader: AtomicBool,
     /// The ID of the leader; 0 if none is known.
     leader: AtomicU64,
+    /// When the member last lost its leader, or started.
+    leader_lost_ms: AtomicU64,
     term: AtomicU64,
     /// The index of the last log entry.
     last_index: AtomicU64,
@@ -121,6 +123,7 @@ impl SharedStatus {
         let cluster = &state.cluster;
         Self {
             last_index: last_index.0.into(),
+            leader_lost_ms: crate::clock::now_ms().into(),
             cluster_version: cluster.settings.cluster_version.0.into(),
             ended_lineages: cluster.origin.ended_lineages.clone().into(),
             members: watch::Sender::new(cluster.members.clone()),

@@ -36,11 +36,11 @@ use crate::data::state_lock::{State, StateLock};
 use crate::data::trial::OwnTrial;
 use crate::data::volume;
 pub use crate::data::volume::wal_dir;
-use crate::data::working_memory::WorkingMemory;
 use crate::error::{StartError, UnusableLog};
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::memory::ClientMemory;
+use crate::limits::memory::container_shares;
 use crate::limits::quota::QuotaSettings;
 use crate::memory_gate::MemoryGate;
 use crate::metrics::Metrics;
@@ -132,8 +132,7 @@ impl OpenedData {
     /// # Errors
     /// If the log and the store don't fit together, or if the data directory fails.
     pub fn open(config: &NodeConfig, log: OpenedWal) -> Result<Self, StartError> {
-        let buffer_bytes =
-            WorkingMemory::of_container().map_or(usize::MAX, WorkingMemory::buffer_bytes);
+        let buffer_bytes = container_shares().buffer_bytes().unwrap_or(usize::MAX);
         Self::open_within(config, log, buffer_bytes)
     }
 
@@ -336,8 +335,8 @@ pub fn start_within(
         clients: clients_in,
     };
     let mut driver = Driver::new(clock::now(), timers, parts);
-    if let Some(memory) = WorkingMemory::of_container() {
-        driver.limit_memory(memory.buffer_bytes());
+    if let Some(bytes) = container_shares().buffer_bytes() {
+        driver.limit_memory(bytes);
     }
     if let Some(divergence) = divergence {
         shared.set_divergence(divergence);

@@ -23,13 +23,13 @@ mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use raftery_driver::{FollowerReport, Outgoing, VerdictNotice};
 pub use raftery_driver::{Lane, Refusal};
 use raftery_proto::peer as proto;
-use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, PeerMessage, Term};
+use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, MessageBody, PeerMessage, Term};
 use raftery_state::Members;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -103,6 +103,7 @@ struct PeerLink {
     data: mpsc::Sender<Outgoing>,
     control: mpsc::Sender<Outgoing>,
     is_control_open: Arc<AtomicBool>,
+    answered: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
@@ -167,7 +168,12 @@ impl Transport {
 
     /// Queues a message. Returns false if it was dropped, and so certainly not sent.
     pub(crate) fn queue(&self, to: MemberId, outgoing: Outgoing) -> bool {
-        let answer = |notices: NoticeSender, message, stamp| {
+        let answer = |notices: NoticeSender, message: PeerMessage, stamp| {
+            if let MessageBody::AppendAccepted { matched } = message.body
+                && let Some(link) = self.peers.get(&to)
+            {
+                link.answered.fetch_max(matched.0, Ordering::SeqCst);
+            }
             let answer = proto::PeerNotice {
                 messages: vec![codec::encode_stamped(message, stamp)],
                 ..Default::default()
@@ -244,7 +250,7 @@ impl Transport {
         }
         let (data, data_in) = mpsc::channel(OUTGOING_QUEUE_LEN_MAX);
         let (control, control_in) = mpsc::channel(OUTGOING_QUEUE_LEN_MAX);
-        let is_control_open = Arc::default();
+        let (is_control_open, answered) = (Arc::default(), Arc::default());
         let peer = PeerTask {
             me: Arc::clone(&self.me),
             id,
@@ -257,6 +263,7 @@ impl Transport {
             connector: self.connector.clone(),
             link: self.links.add(id),
             is_control_open: Arc::clone(&is_control_open),
+            answered: Arc::clone(&answered),
         };
         let task = tokio::spawn(self.links.step.clone().run(peer.run(data_in, control_in)));
         self.peers.insert(
@@ -266,6 +273,7 @@ impl Transport {
                 data,
                 control,
                 is_control_open,
+                answered,
                 task,
             },
         );

@@ -7,11 +7,11 @@ use std::time::Instant;
 use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
-use raftery_import::{Options, PrepareError, Prepared, Unpacker};
+use raftery_import::{FitError, Options, PrepareError, Prepared, Unpacker};
 use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
-use raftery_state::{Import, ImportError, ImportSource, ImportStep, MemoryLimit};
+use raftery_state::{Import, ImportError, ImportSource, ImportStep};
 use tracing::info;
 
 use super::REPORT_PERIOD;
@@ -38,6 +38,8 @@ pub(crate) enum ImportStartError {
     Member { path: PathBuf, source: PrepareError },
     #[error("cannot import {}; nothing was changed", .path.display())]
     Refused { path: PathBuf, source: ImportError },
+    #[error("cannot import {}; nothing was changed", .path.display())]
+    Memory { path: PathBuf, source: FitError },
     #[error(
         "cannot take over etcd's data directory: {0}; nothing was changed. Correct that in etcd, or start \
          a new cluster with --import-file"
@@ -62,15 +64,8 @@ impl Source {
         if let Some(users) = self.prepared.users.clone() {
             Import::check_users(&Auth::default(), &user_table::from_etcd(users)?)?;
         }
-        check_size(&self.description(), quota_bytes)
+        self.description().check_quota(quota_bytes)
     }
-}
-
-fn check_size(source: &ImportSource, quota_bytes: u64) -> Result<(), ImportError> {
-    source.check_quota(quota_bytes)?;
-    let compacts = false;
-    let check = |bytes| MemoryLimit { bytes, compacts }.check_import(source);
-    container_limit_bytes().map_or(Ok(()), check)
 }
 
 /// Returns true if the settings lead to something to import.
@@ -115,7 +110,7 @@ pub(crate) fn open_source(
     let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
     let prepared = prepared.and_then(|whole| {
         let found = import_source(whole.source);
-        let fits = check_size(&found, config.quota_backend_bytes).is_ok();
+        let fits = found.check_quota(config.quota_backend_bytes).is_ok();
         match begun.map_or(fits, |begun| begun == found) {
             true => Ok(whole),
             false => Ok(whole.without_history_within(limit_bytes)?.unwrap_or(whole)),
@@ -134,15 +129,22 @@ pub(crate) fn open_source(
         .filter(|_| config.import.file.is_none());
     let place = |dir: Option<DataDir>| dir?.member.canonicalize().ok();
     let own_place = place(own_data_dir(config));
-    let source = Source {
+    let mut source = Source {
         prepared,
         own_cluster,
         is_in_data_dir: own_place.is_some() && own_place == place(DataDir::find(&path)),
     };
-    let found = source.description();
     if let Err(source) = source.check(config.quota_backend_bytes) {
         return Err(ImportStartError::Refused { path, source });
     }
+    // An import that has begun keeps its source, and waits for a higher limit if it must.
+    if let Some(limit_bytes) = container_limit_bytes().filter(|_| begun.is_none()) {
+        source.prepared = match source.prepared.fit_into(limit_bytes) {
+            Ok(fitting) => fitting,
+            Err(source) => return Err(ImportStartError::Memory { path, source }),
+        };
+    }
+    let found = source.description();
     info!(
         path = %path.display(),
         revision = found.revision,

@@ -33,6 +33,7 @@ mod log_retention;
 mod maintenance;
 mod members;
 mod memory_limit;
+mod memory_shares;
 mod outages;
 mod prefix_admission;
 mod prefix_rules;
@@ -61,6 +62,7 @@ pub use self::log_retention::{LogCut, LogRetention, LogRetentionOptions};
 pub use self::maintenance::{SpaceWork, unless_damaged};
 pub use self::members::{MemberRecord, Members, is_peer_url, peer_url_in_use};
 pub use self::memory_limit::{MemoryLimit, MemoryVerdict, VoterLimits};
+pub use self::memory_shares::MemoryShares;
 pub use self::prefix_admission::{FullPrefix, QuotaAdmission, QuotaReservation, QuotaVerdict};
 pub use self::prefix_rules::{
     QUOTA_PREFIX_BYTES_MAX, QUOTA_RULES_MAX, QuotaChange, QuotaRule, QuotaRuleError, QuotaRules,

@@ -11,20 +11,9 @@ use std::time::Duration;
 use raftery_raft::{Instant, MemberId, Membership};
 
 use crate::import::{ImportError, ImportSource};
+use crate::memory_shares::MemoryShares;
 use crate::stored_memory::{Growth, MemoryNeed, StoredMemory};
 
-const MIB: u64 = 1 << 20;
-const IDLE_BYTES: u64 = 20 * MIB;
-/// The reserves of clients and the allocator's waste take 1/32 of the limit, up to this.
-const RESERVE_BYTES_MAX: u64 = 128 * MIB;
-/// The log and the buffers take 1/8 of the limit under load, up to this.
-const WORKING_BYTES_MAX: u64 = 192 * MIB;
-/// A delete of all keys takes up to 1/5 of the limit. More than this is not kept free for it.
-const DELETE_BYTES_MAX: u64 = 48 * MIB;
-/// A hash or a snapshot of a full store takes about this fraction (1/48) of the limit.
-const HASH_FRACTION: u64 = 48;
-/// The log's buffers stop shrinking below a limit of 128 MiB, and an import fills them.
-const IMPORT_BYTES_MIN: u64 = 12 * MIB;
 /// A compaction must free this fraction (1/20) of the limit: a tenth of the size at which it is due.
 const COMPACTION_FRACTION: u64 = 20;
 /// After a compaction, one write is admitted for so many bytes of the limit.
@@ -60,18 +49,7 @@ impl MemoryLimit {
     /// Returns the size of the state from which on such writes are refused.
     #[must_use]
     pub fn bytes_max(self, growth: Growth) -> u64 {
-        let reserve = IDLE_BYTES + (self.bytes / 32).min(RESERVE_BYTES_MAX);
-        let highest = self.bytes.saturating_sub(reserve).max(self.bytes / 2);
-        let working = (self.bytes / 8).min(WORKING_BYTES_MAX);
-        let room = working
-            .max((self.bytes / 5).min(DELETE_BYTES_MAX))
-            .max(self.bytes / HASH_FRACTION);
-        match growth {
-            Growth::Create => highest - room,
-            Growth::Overwrite => highest - room / 3 * 2,
-            Growth::Import => highest - (room / 2).max(IMPORT_BYTES_MIN).min(room),
-            Growth::Cleanup => highest,
-        }
+        MemoryShares::of(self.bytes).stored_max(growth)
     }
 
     /// Decides about a write. `in_flight_bytes` is the need of those that this member has admitted, but not applied.
@@ -123,6 +101,13 @@ impl MemoryLimit {
             && half >= self.bytes / COMPACTION_FRACTION;
         let is_possible = self.compacts && !stored.is_sweeping && stored.uncompacted_writes > 0;
         (is_due && is_possible).then_some(half)
+    }
+
+    /// Returns true if a member with this limit must sweep before it applies more entries. The member that has admitted
+    /// them may have swept already.
+    #[must_use]
+    pub fn awaits_sweep(self, stored: StoredMemory) -> bool {
+        stored.is_sweeping && stored.bytes >= self.bytes_max(Growth::Create)
     }
 
     /// Checks before an import that it may fit.

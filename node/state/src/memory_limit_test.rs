@@ -3,6 +3,7 @@ use MemoryVerdict::{Admit, DeletesTooMuch, Full, Wait};
 
 use super::*;
 
+const MIB: u64 = 1 << 20;
 const MANY: u64 = 1 << 30;
 
 fn limit(mib: u64, compacts: bool) -> MemoryLimit {
@@ -30,12 +31,14 @@ fn need(growth: Growth, range_mib: u64) -> MemoryNeed {
 #[test]
 fn the_thresholds_are_those_of_the_manual() {
     for (mib, expected) in [
+        (64, [29, 33, 30, 42]),
         (80, [41, 46, 45, 57]),
         (256, [180, 196, 204, 228]),
         (512, [412, 433, 444, 476]),
         (2_048, [1_772, 1_836, 1_868, 1_964]),
         (8_192, [7_852, 7_916, 7_948, 8_044]),
         (24_576, [23_916, 24_086, 24_172, 24_428]),
+        (65_536, [64_022, 64_477, 64_705, 65_388]),
     ] {
         let max = |growth| limit(mib, true).bytes_max(growth) / MIB;
         assert_eq!([Create, Overwrite, Import, Cleanup].map(max), expected);
@@ -140,5 +143,16 @@ fn the_lowest_limit_of_the_present_voters_counts() {
         let now = Instant(Duration::from_secs(second));
         let found = limits.lowest(now, &membership, |id| reports[id.0 as usize - 1]);
         assert_eq!(found.map(|(bytes, id)| (bytes, id.0)), lowest, "{case}");
+    }
+}
+
+#[test]
+fn only_a_full_member_waits_for_its_sweep() {
+    for (mib, is_sweeping, waits) in [(179, true, false), (180, true, true), (220, false, false)] {
+        let stored = StoredMemory {
+            is_sweeping,
+            ..stored(mib, 10, 0)
+        };
+        assert_eq!(limit(256, false).awaits_sweep(stored), waits, "{mib} MiB");
     }
 }

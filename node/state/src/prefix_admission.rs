@@ -13,6 +13,12 @@ use crate::state::State;
 
 /// Existing keys may grow by this fraction (1/10) beyond the limit, because Kubernetes deletes by updating.
 const GROWTH_FRACTION: u64 = 10;
+/// A write that adds no key and at most this much passes beyond that, so that deletes also work after a limit was lowered.
+const SMALL_GROWTH_BYTES_MAX: u64 = 1 << 10;
+/// Such writes may take this much further room for each key. The number of keys cannot rise there.
+const SMALL_GROWTH_ROOM_BYTES: u64 = 32 << 10;
+/// However many keys there are, that room is at most the limit itself, or this much for a smaller limit.
+const ROOM_BYTES_MAX_OF_SMALL_LIMITS: u64 = 64 << 20;
 
 /// The growth of each prefix through one member's writes that are admitted, but not applied yet.
 #[derive(Debug, Default)]
@@ -156,7 +162,11 @@ fn fits(rule: &QuotaRule, mut total: LiveCount, added: LiveCount) -> bool {
     total += added;
     let bytes_max = rule.bytes_max.unwrap_or(u64::MAX);
     if added.keys == 0 {
-        return total.bytes <= bytes_max.saturating_add(bytes_max / GROWTH_FRACTION);
+        let is_small = added.bytes <= SMALL_GROWTH_BYTES_MAX;
+        let room_max = bytes_max.max(ROOM_BYTES_MAX_OF_SMALL_LIMITS);
+        let room = u64::from(is_small) * room_max.min(total.keys * SMALL_GROWTH_ROOM_BYTES);
+        let with_growth = bytes_max.saturating_add(bytes_max / GROWTH_FRACTION);
+        return total.bytes <= with_growth.saturating_add(room);
     }
     total.bytes <= bytes_max && rule.keys_max.is_none_or(|max| total.keys <= max)
 }
@@ -167,4 +177,31 @@ fn id_of(rule: &QuotaRule, prefix: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(prefix);
     hasher.finish() ^ rule.prefix.len() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_small_keys_give_a_writer_no_more_room() {
+        const MIB: u64 = 1 << 20;
+        for (limit, keys, bound) in [
+            (500 * MIB, 200_000, 1_050 * MIB),
+            (10 * MIB, 100_000, 75 * MIB),
+            (0, 100_000, 64 * MIB),
+            (10 * MIB, 32, 12 * MIB),
+        ] {
+            let rule = QuotaRule {
+                name: "a".into(),
+                prefix: Bytes::from_static(b"/a/"),
+                each: false,
+                bytes_max: Some(limit),
+                keys_max: None,
+            };
+            let added = LiveCount { bytes: 1, keys: 0 };
+            let passes = |bytes| fits(&rule, LiveCount { bytes, keys }, added);
+            assert!(passes(bound - 1) && !passes(bound), "{limit}, {keys}");
+        }
+    }
 }

@@ -201,8 +201,8 @@ fn new_keys_stop_at_the_limit_and_growth_later() {
     }
     for (key, bytes_max) in [
         ("/a/2", 100),
-        ("/a/1", 1_100),
-        ("/b/1", 700),
+        ("/a/1", 900 + 1_024),
+        ("/b/1", 100 + 1_024),
         ("/c/", 1_000),
     ] {
         assert!(member.admits(&put(key, bytes_max)), "{key}");
@@ -210,6 +210,12 @@ fn new_keys_stop_at_the_limit_and_growth_later() {
     }
     assert!(!member.admits(&put("/b/6", 100)));
     assert!(member.admits(&put("/no-child", 5_000)));
+    member.set(QuotaRule {
+        bytes_max: Some(10_000),
+        ..rule("tenants", "/")
+    });
+    assert!(member.admits(&put("/a/1", 11_000)));
+    assert!(!member.admits(&put("/a/1", 11_001)));
     member.set(QuotaRule {
         bytes_max: Some(u64::MAX),
         ..rule("tenants", "/")
@@ -237,9 +243,26 @@ fn writes_without_growth_pass_far_above_a_lowered_limit() {
     ] {
         assert!(member.admits(&op), "{op:?}");
     }
-    assert!(!member.admits(&put("/a/1", 901)));
+    assert!(!member.admits(&put("/a/1", 900 + 1_025)));
     member.run(&write(keep));
     assert_eq!(member.usage()[0].prefixes[0].1.bytes, 900);
+}
+
+#[test]
+fn small_updates_pass_far_above_the_limit_up_to_a_bound() {
+    let mut member = Member::with_tenants(&[("/a/1", 20_000), ("/a/2", 20_000)]);
+    // Kubernetes sets `deletionTimestamp` in a transaction.
+    let marked = vec![TxnRequestOp::Put(put_op("/a/2", 20_050))];
+    assert!(member.admits(&WriteOp::Txn(txn(marked, vec![]))));
+    assert!(!member.admits(&put("/a/3", 100)));
+    let mut bytes = 20_000;
+    for step in [1_024, 32, 1] {
+        while bytes < 100_000 && member.admits(&put("/a/1", bytes + step)) {
+            bytes += step;
+            member.run(&write(put("/a/1", bytes)));
+        }
+    }
+    assert_eq!(bytes + 20_000, 1_100 + 2 * (32 << 10));
 }
 
 #[test]

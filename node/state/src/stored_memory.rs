@@ -70,6 +70,12 @@ impl StoredMemory {
             is_sweeping: state.store.is_sweep_pending(),
         }
     }
+
+    /// Returns the memory without which a cluster begins no import of so many writes and leases.
+    #[must_use]
+    pub fn import_bytes_min(writes: u64, leases: u64) -> u64 {
+        (writes.saturating_mul(WRITE_BYTES_MIN)).saturating_add(leases.saturating_mul(LEASE_BYTES))
+    }
 }
 
 impl MemoryNeed {
@@ -138,8 +144,7 @@ fn single_key_bytes(op: &WriteOp) -> (u64, bool) {
 impl ImportSource {
     /// Returns the least memory that the import takes. The source doesn't say how many keys it has.
     pub(crate) fn memory_bytes_min(&self) -> u64 {
-        let writes = self.writes.saturating_mul(WRITE_BYTES_MIN);
-        writes.saturating_add(u64::from(self.leases) * LEASE_BYTES)
+        StoredMemory::import_bytes_min(self.writes, self.leases.into())
     }
 }
 

@@ -41,6 +41,12 @@ impl<T> ChunkedQueue<T> {
             + allocated_bytes(self.chunks.capacity() * size_of::<VecDeque<T>>())
     }
 
+    /// Returns [`ChunkedQueue::memory_bytes`] after so many pushes. Spare room in the list of chunks doesn't count.
+    pub(crate) fn bytes_for(len: usize) -> u64 {
+        let chunk = allocated_bytes(CHUNK_LEN * size_of::<T>()) + size_of::<VecDeque<T>>() as u64;
+        len.div_ceil(CHUNK_LEN) as u64 * chunk
+    }
+
     pub(crate) fn get(&self, at: usize) -> Option<&T> {
         let (chunk, at) = self.locate(at);
         self.chunks.get(chunk)?.get(at)

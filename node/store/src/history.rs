@@ -169,6 +169,18 @@ impl KeyHistory {
         }
     }
 
+    /// Returns [`KeyHistory::memory_bytes`] after so many writes, of which none was removed.
+    pub(crate) fn bytes_for(writes: usize, is_deleted: bool) -> u64 {
+        if writes <= 1 + usize::from(is_deleted) {
+            return 0;
+        }
+        let mut capacity = 2;
+        while capacity < writes {
+            capacity += capacity / SPARE_FRACTION + 1;
+        }
+        allocated_bytes(capacity * size_of::<RecordRef>())
+    }
+
     /// Returns the attributes of the newest write.
     pub(crate) fn newest_attributes(&self) -> &Attributes {
         match self {

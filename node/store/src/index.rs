@@ -1,11 +1,13 @@
 //! The in-memory index: all keys, and where to find their writes.
 
+mod forecast;
 mod memory;
 
 use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Mutex;
 
+pub use self::forecast::IndexForecast;
 pub use self::memory::IndexMemory;
 use crate::chunked_queue::ChunkedQueue;
 use crate::history::{Attributes, KeyHistory, Location, RecordRef, VisibleWrite, tombstone_bytes};

@@ -105,6 +105,23 @@ impl<V> KeyMap<V> {
         while buckets > len * BUCKETS_PER_ITEM_MAX {
             buckets /= 2;
         }
+        Self::bytes_of(len, buckets)
+    }
+
+    /// Returns the least and the most memory after so many inserts. Tables double when they are 7/8 full, and hardly
+    /// any differs from the mean by four standard deviations.
+    pub(crate) fn bytes_for(len: usize) -> (u64, u64) {
+        let mean = len / TABLE_COUNT;
+        let spread = 4 * (mean.isqrt() + 1);
+        let buckets = |items: usize| (items * 8 / 7).next_power_of_two() * TABLE_COUNT;
+        let fewest = buckets(mean.saturating_sub(spread)).min(len * BUCKETS_PER_ITEM_MAX / 2);
+        (
+            Self::bytes_of(len, fewest),
+            Self::bytes_of(len, buckets(mean + spread)),
+        )
+    }
+
+    fn bytes_of(len: usize, buckets: usize) -> u64 {
         len.div_ceil(CHUNK_LEN) as u64 * allocated_bytes(CHUNK_LEN * size_of::<(Key, V)>())
             + (buckets * BUCKET_BYTES + len * TREE_BYTES_PER_KEY) as u64
     }

@@ -50,6 +50,11 @@ impl LeaseKeys {
         self.sets.len() as u64 * LEASE_BYTES + self.sets_bytes
     }
 
+    /// Returns the memory of a lease with so many keys.
+    pub(crate) fn bytes_for(keys: u32) -> u64 {
+        LEASE_BYTES + set_bytes_for(keys as usize)
+    }
+
     pub(crate) fn add(&mut self, lease: i64) {
         self.sets.entry(lease).or_default();
     }
@@ -96,7 +101,11 @@ impl LeaseKeys {
 
 /// Estimates the memory of a set's nodes.
 fn set_bytes(keys: &BTreeSet<Key>) -> u64 {
-    match keys.len() {
+    set_bytes_for(keys.len())
+}
+
+fn set_bytes_for(keys: usize) -> u64 {
+    match keys {
         0 => 0,
         1..=NODE_KEYS_MAX => NODE_BYTES,
         len => NODE_BYTES + len as u64 * KEY_BYTES,

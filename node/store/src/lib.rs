@@ -176,7 +176,7 @@ pub use export::{ExportScope, ExportVisit};
 pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
-pub use index::IndexMemory;
+pub use index::{IndexForecast, IndexMemory};
 pub use key_page::{KeyPage, KeyPageScan};
 pub use key_range::KeyRange;
 pub use locks::{Claim, Contest, LockScan};

@@ -304,6 +304,11 @@ impl<F: Fs> Store<F> {
         Ok(true)
     }
 
+    /// Lowers [`StoreOptions::buffered_bytes_max`].
+    pub fn limit_buffer(&mut self, bytes: usize) {
+        self.log.buffered_bytes_max = self.log.buffered_bytes_max.min(bytes);
+    }
+
     /// Prepares the sync that makes all flushed entries durable.
     pub fn sync_point(&self) -> SyncPoint<F> {
         SyncPoint::new(&self.log)

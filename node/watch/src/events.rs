@@ -7,6 +7,8 @@ use raftery_store::{Event, KeyValue};
 
 /// Memory that an event takes besides its keys and values.
 const EVENT_OVERHEAD_BYTES: usize = 256;
+/// The most that the encoding of an event adds to each of its key-value pairs.
+const ENCODED_OVERHEAD_BYTES: usize = 64;
 
 /// Events in the order of revisions. All watchers of the same range share one list.
 #[derive(Debug, Default)]
@@ -52,4 +54,11 @@ impl EventList {
 pub fn event_bytes(event: &Event) -> usize {
     let pair_bytes = |kv: &KeyValue| kv.key.len() + kv.value.len();
     EVENT_OVERHEAD_BYTES + pair_bytes(&event.kv) + event.prev_kv.as_ref().map_or(0, pair_bytes)
+}
+
+/// Returns the most that an event takes in a response.
+#[must_use]
+pub fn encoded_bytes_max(event: &Event) -> usize {
+    let pair_bytes = |kv: &KeyValue| ENCODED_OVERHEAD_BYTES + kv.key.len() + kv.value.len();
+    pair_bytes(&event.kv) + event.prev_kv.as_ref().map_or(0, pair_bytes)
 }

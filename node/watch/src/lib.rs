@@ -32,7 +32,7 @@ mod memory_test;
 #[cfg(test)]
 mod model_test;
 
-pub use events::{EventList, event_bytes};
+pub use events::{EventList, encoded_bytes_max, event_bytes};
 pub use request::{WatchError, WatchOptions, WatchRequest};
 pub use response::{NO_WATCH_ID, WatchContent, WatchResponse};
 pub use stream::StreamId;

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sourced by the tests in the guest.
 grep -q systemd.run=/mnt/tests/machines /proc/cmdline || {
-  echo "error: this script changes the system; run it in a guest with tests/machines/guest.sh" >&2
+  echo "error: this script changes the system; run it in a guest with tests/machines/guest.sh or guest-memory.sh" >&2
   exit 2
 }
 

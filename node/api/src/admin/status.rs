@@ -91,6 +91,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.auth = Some(auth_status(&handle.auth()));
     let supported = handle.cluster_version_of(raft.id);
     response.cluster_version_max = supported.map_or(0, |supported| supported.0);
+    let export = handle.export_status();
     response.ledger = Some(pb::LedgerStatus {
         mongodb: ledger.mongodb,
         last_index: ledger.last_index,
@@ -100,6 +101,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
         warning: ledger.warning.unwrap_or_default(),
         lost: ledger.lost,
         judged_ago_ms: ledger.judged_ago_ms,
+        is_denied: Some(export.is_denied()),
+        full_volume_mib: export.full_volume_mib(),
     });
     response
 }

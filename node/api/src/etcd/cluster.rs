@@ -2,6 +2,7 @@
 //! this service only lists them: the operator would undo changes by others.
 
 use raftery_config::parse_url;
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::cluster_server::Cluster;
 use raftery_raft::MemberId;
@@ -25,7 +26,8 @@ impl ClusterService {
 
     fn check_change_allowed(&self) -> Result<(), Status> {
         if self.handle.is_managed() {
-            return Err(Status::failed_precondition(MANAGED_MEMBERSHIP_MESSAGE));
+            let refusal = Status::failed_precondition(MANAGED_MEMBERSHIP_MESSAGE);
+            return Err(Failure::Managed.mark(refusal));
         }
         Ok(())
     }

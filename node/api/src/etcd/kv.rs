@@ -11,7 +11,7 @@ use raftery_replica::caller::Caller;
 use raftery_replica::client::{Client, ReadAnswer};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::{Handle, Header};
-use raftery_replica::memory::{MemoryPlan, container_limit_bytes};
+use raftery_replica::memory::{MemoryPlan, container_shares};
 use raftery_replica::pool::{Held, Pool};
 use raftery_state::command::TooLarge;
 use raftery_store::{
@@ -45,9 +45,8 @@ pub(crate) struct KvService {
 
 impl KvService {
     pub(crate) fn new(handle: &Handle, unread: UnreadAnswers) -> Self {
-        // Each write under way has copies in the log and on the way to other members.
         let bytes = (MemoryPlan::new(handle.config()).requests / 24)
-            .min(container_limit_bytes().unwrap_or(u64::MAX) / 80)
+            .min(container_shares().large_writes_max())
             .clamp(LARGE_WRITES_BYTES_MAX / 8, LARGE_WRITES_BYTES_MAX);
         Self {
             large_writes: Arc::new(Pool::in_turns("large_writes", bytes, handle.metrics())),

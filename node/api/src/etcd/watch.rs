@@ -27,6 +27,7 @@ use prost::Message;
 use raftery_proto::codec::LeanCodec;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use raftery_proto::failure::LARGE_EVENTS;
 use raftery_replica::client::{WatchReceiver, WatchSender};
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
@@ -47,6 +48,8 @@ use crate::server::long_stream::serve_long;
 use crate::server::stream_move::{StreamMove, moved};
 use crate::server::unread::{FIRST_PIECE_BYTES, droppable, next_piece_bytes};
 
+/// The number of the field `events` in a response.
+const EVENTS_FIELD: u32 = 11;
 /// More events than this are encoded on a blocking thread.
 const QUICK_EVENT_BYTES_MAX: usize = 1 << 20;
 /// The size of a response without its events, at most.
@@ -325,8 +328,9 @@ fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse
         WatchContent::TooLarge { revision } => pb::WatchResponse {
             canceled: true,
             cancel_reason: format!(
-                "etcdserver: the events of revision {revision} are too large for one response. Watch fewer \
-                 keys, allow fragments, or raise --max-response-bytes and --pool-memory-bytes"
+                "etcdserver: {LARGE_EVENTS} {revision} are too large for one response. Watch fewer \
+                 keys, allow fragments, or raise the member's memory limit, --max-response-bytes and \
+                 --pool-memory-bytes"
             ),
             ..head
         },
@@ -340,12 +344,19 @@ fn encode_list(list: &EventList, options: WatchOptions) -> Bytes {
 
 /// Encodes the field `events` of a response.
 fn encode_events(events: &[Arc<Event>], prev_kv: bool) -> Bytes {
-    let events = events.iter().map(|event| convert::event(event, prev_kv));
-    let only_events = pb::WatchResponse {
-        events: events.collect(),
-        ..Default::default()
-    };
-    only_events.encode_to_vec().into()
+    let bytes_max = events
+        .iter()
+        .map(|it| raftery_watch::encoded_bytes_max(it))
+        .sum();
+    let mut encoded = Vec::with_capacity(bytes_max);
+    for event in events {
+        prost::encoding::message::encode(
+            EVENTS_FIELD,
+            &convert::event(event, prev_kv),
+            &mut encoded,
+        );
+    }
+    encoded.into()
 }
 
 /// Encodes a large response. Splits it if the client permits that and if it is larger than a request may be,

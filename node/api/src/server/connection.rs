@@ -1,14 +1,11 @@
 //! One connection: how long it may stay open, and the settings of HTTP.
 
-use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::Request;
-use bytes::Bytes;
 use futures::future::OptionFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -17,17 +14,15 @@ use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
 use raftery_replica::handle::Handle;
 use raftery_replica::pool::Held;
-use raftery_tls::{Remote, TlsStream};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use raftery_tls::Remote;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::server::Services;
-use crate::server::authority::{AuthorityRepair, Next};
 use crate::server::bootstrap;
+use crate::server::connection_stream::Connection;
 use crate::server::frame_head::PREFACE as HTTP2_PREFACE;
-use crate::server::gathered::Gathered;
 use crate::server::guest::close_without_memory;
 use crate::server::handshakes::Handshakes;
 use crate::server::head_timer::{HeadTimer, IDLE_TIME_MAX};
@@ -51,6 +46,9 @@ const SEND_AWAY_AFTER: Duration = Duration::from_secs(1);
 const OPENING_TIME_MAX: Duration = Duration::from_secs(10);
 /// Buffer of an HTTP/1.1 connection, which limits the head of a request.
 const HTTP1_BUFFER_BYTES: usize = 64 << 10;
+/// With a memory limit, the HTTP/2 library takes no further piece of a response while it has this much of it. No pool
+/// counts that buffer.
+const LIMITED_SEND_BUFFER_BYTES: usize = 8 << 10;
 /// Flow-control window of a connection, and of each of its requests.
 const WINDOW_BYTES: u32 = 1 << 20;
 /// Limit on the requests that a client cancels before the server has seen them. Clients may cancel all
@@ -210,6 +208,7 @@ impl<S: Services> Server<S> {
         let _watching =
             verified.map(|(tls, client)| tls.watch_trust(client, address, close.clone()));
         let memory = services.connection_memory().cloned();
+        connection.bound_unsent(memory.clone());
         let _limiting = memory.clone().map(|memory| {
             AbortOnDropHandle::new(tokio::spawn(close_without_memory(
                 memory,
@@ -221,6 +220,9 @@ impl<S: Services> Server<S> {
             .then(|| Http1Link::new(self.handshakes.is_some(), close.clone()));
         connection.http1.clone_from(&link);
         let mut http = self.http.clone();
+        if memory.is_some() {
+            http.http2().max_send_buf_size(LIMITED_SEND_BUFFER_BYTES);
+        }
         if link.is_some() {
             let timer = HeadTimer::new(Arc::clone(place));
             http.http1().timer(timer.clone());
@@ -238,6 +240,7 @@ impl<S: Services> Server<S> {
         }));
         let bodies = link.is_none().then(RequestBodies::default);
         let connection = Paced::new(connection, bodies.clone());
+        let http1 = link.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
             departure.note_request(request.headers());
             if services.sends_away(request.uri().path()) && opened_at.elapsed() > SEND_AWAY_AFTER {
@@ -265,7 +268,10 @@ impl<S: Services> Server<S> {
                 }
             }
         }
-        if memory.is_some_and(|it| it.evicted().is_cancelled()) {
+        // A grace period would keep the memory from those who need it.
+        if memory.is_some_and(|it| it.evicted().is_cancelled())
+            || http1.is_some_and(|it| it.is_reclaimed())
+        {
             return;
         }
         let grace_period = if stop.is_cancelled() {
@@ -279,170 +285,5 @@ impl<S: Services> Server<S> {
             DISTRUST_GRACE_PERIOD
         };
         let _ = tokio::time::timeout(grace_period, served).await;
-    }
-}
-
-type Stream = Either<Accepted, Box<TlsStream<Accepted>>>;
-
-/// A connection that offers no vectored writes. The HTTP/2 library then copies small answers into one buffer
-/// and sends them with one TLS record and one system call. With vectored writes, each answer of 256
-/// bytes or more would be a buffer of its own.
-struct Connection {
-    stream: Stream,
-    /// Bytes that are read already and wait for the HTTP library, beginning with those of [`Connection::open`].
-    first: Bytes,
-    /// Only with HTTP/2. Nearly all connections lose it with their first request.
-    repair: Option<Box<AuthorityRepair>>,
-    /// Limits how often a client of the client port may send pings.
-    pings: Option<PingLimit>,
-    http1: Option<Http1Link>,
-    head_timer: Option<HeadTimer>,
-    /// Only HTTP/2 uses it.
-    gathered: Gathered,
-}
-
-impl Connection {
-    /// Waits until the client has sent the preface of HTTP/2 or something else, which is HTTP/1.1. The
-    /// HTTP library would wait for ever.
-    async fn open(mut stream: Stream) -> io::Result<Self> {
-        let mut first = [0; HTTP2_PREFACE.len()];
-        let mut length = 0;
-        while length < first.len() && HTTP2_PREFACE.starts_with(&first[..length]) {
-            match stream.read(&mut first[length..]).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read => length += read,
-            }
-        }
-        Ok(Self {
-            stream,
-            first: Bytes::copy_from_slice(&first[..length]),
-            repair: (first == *HTTP2_PREFACE).then(Box::default),
-            pings: None,
-            http1: None,
-            head_timer: None,
-            gathered: Gathered::new(),
-        })
-    }
-
-    fn note_read(&self) {
-        if let Some(timer) = &self.head_timer {
-            timer.note_read();
-        }
-    }
-
-    fn note_write(&self) {
-        if let Some(timer) = &self.head_timer {
-            timer.note_write();
-        }
-    }
-
-    fn poll_stream(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let filled = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        self.note_read();
-        if let Some(pings) = &mut self.pings
-            && pings.exceeds(&buf.filled()[filled..])
-        {
-            // The connection ends in any case, so it doesn't matter whether the client gets the reason.
-            let sent = self.gathered.poll_send(&mut self.stream, cx);
-            if let (Poll::Ready(Ok(())), Some(goaway)) = (sent, pings.goaway()) {
-                let _ = Pin::new(&mut self.stream).poll_write(cx, &goaway);
-            }
-            return Poll::Ready(Err(io::Error::other("too many pings")));
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let connection = &mut *self;
-        while connection.first.is_empty() {
-            let Some(repair) = &mut connection.repair else {
-                return connection.poll_stream(cx, buf);
-            };
-            match repair.advance()? {
-                Next::Pass(bytes) => connection.first = bytes,
-                Next::Finish(bytes) => (connection.first, connection.repair) = (bytes, None),
-                Next::Yield => {
-                    cx.waker().wake_by_ref();
-                    return Poll::Pending;
-                }
-                Next::Read => {
-                    // The library's buffer only lends its room.
-                    let filled = buf.filled().len();
-                    ready!(connection.poll_stream(cx, buf))?;
-                    match (&buf.filled()[filled..], &mut connection.repair) {
-                        ([], _) | (_, None) => return Poll::Ready(Ok(())),
-                        (read, Some(repair)) => repair.push(read),
-                    }
-                    buf.set_filled(filled);
-                }
-            }
-        }
-        connection.note_read();
-        let length = connection.first.len().min(buf.remaining());
-        buf.put_slice(&connection.first.split_to(length));
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.note_write();
-        let Self {
-            stream,
-            gathered,
-            http1,
-            ..
-        } = &mut *self;
-        let written = match http1 {
-            None => gathered.poll_write(stream, cx, bytes),
-            Some(_) => Pin::new(stream).poll_write(cx, bytes),
-        };
-        if let Some(pings) = &mut self.pings {
-            let is_complete = matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
-            pings.on_write(bytes.len(), is_complete);
-        }
-        written
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.note_write();
-        let Self { stream, http1, .. } = &mut *self;
-        let Some(link) = http1 else {
-            let first = slices.iter().find(|slice| !slice.is_empty());
-            return self.poll_write(cx, first.map_or(&[], |slice| slice));
-        };
-        let written = ready!(Pin::new(stream).poll_write_vectored(cx, slices));
-        link.note_progress();
-        Poll::Ready(written)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self {
-            stream, gathered, ..
-        } = &mut *self;
-        gathered.poll_flush(stream, cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self {
-            stream, gathered, ..
-        } = &mut *self;
-        ready!(gathered.poll_send(stream, cx))?;
-        Pin::new(stream).poll_shutdown(cx)
     }
 }

@@ -60,6 +60,11 @@ impl Http1Link {
         let _ = self.0.open.advance(|_| Poll::Ready(()));
     }
 
+    /// Returns true if a pool has ended the transfer, because it needs the memory of a chunk.
+    pub(crate) fn is_reclaimed(&self) -> bool {
+        self.0.open.advance(|_| Poll::Ready(())).is_none()
+    }
+
     /// Returns a chunk that holds `memory` until it is sent. The pool closes the connection if the client stalls.
     pub(crate) fn holding(&self, chunk: Vec<u8>, memory: Held) -> Bytes {
         self.note_progress();

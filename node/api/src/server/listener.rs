@@ -65,13 +65,18 @@ impl AsFd for Listener {
     }
 }
 
-/// Returns a second descriptor of a connection.
-pub(crate) fn duplicate(connection: &Accepted) -> io::Result<Socket> {
-    let descriptor = match connection {
+pub(crate) fn descriptor(connection: &Accepted) -> BorrowedFd<'_> {
+    match connection {
         Either::Left(stream) => stream.as_fd(),
         Either::Right(stream) => stream.as_fd(),
-    };
-    descriptor.try_clone_to_owned().map(Socket::from)
+    }
+}
+
+/// Returns a second descriptor of a connection.
+pub(crate) fn duplicate(connection: &Accepted) -> io::Result<Socket> {
+    descriptor(connection)
+        .try_clone_to_owned()
+        .map(Socket::from)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! lock. Other limits apply to them than to single requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::{HeaderMap, Request};
 use futures::{Stream, stream};
@@ -13,6 +14,8 @@ use tonic::Status;
 
 /// So many ordinary calls of a connection need no place in a pool.
 const FREE_CALLS: usize = 8;
+/// How often a request looks again while it [`awaits_leader`].
+pub(crate) const LEADER_CHECK_PERIOD: Duration = Duration::from_millis(10);
 
 /// Returns true if the client wants an error rather than to wait for a leader. etcd's clients say so
 /// with the metadata `hasleader: true`.
@@ -20,6 +23,12 @@ pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
     headers
         .get("hasleader")
         .is_some_and(|value| value.as_bytes() == b"true")
+}
+
+/// Returns true if a request that requires a leader should wait for the election. The watches of a failed leader resume
+/// at this very moment, and Go's client ends them for good if they are refused.
+pub(crate) fn awaits_leader(handle: &Handle, headers: &HeaderMap) -> bool {
+    handle.expects_leader() && requires_leader(headers)
 }
 
 /// The places for long streams on one connection: three quarters of `--max-concurrent-streams`. Clients would

@@ -15,7 +15,7 @@ const LOG_WINDOWS: usize = 3;
 
 impl<C: Clients> Driver<C> {
     /// Lets only `window_bytes` of small writes, of large writes, and of appends to each follower be under way. All
-    /// entries in memory then take about eight times as much. Call this before the first input.
+    /// entries in memory then take about eight times as much.
     pub fn limit_memory(&mut self, window_bytes: usize) {
         self.window_bytes_max = Some(window_bytes);
         self.work.admission.limit_window(window_bytes);

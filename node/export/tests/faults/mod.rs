@@ -138,6 +138,12 @@ async fn errors_of_the_server_are_reported_with_their_cause() {
         let exporter = Exporter::connect(&fake.uri(), LINEAGE, None).await.unwrap();
         let error = exporter.export(&rows(0, 2)).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{error} ({error:?})");
+        let status = raftery_export::ExportStatus {
+            last_error: Some(error.to_string()),
+            ..Default::default()
+        };
+        let is_denied = matches!(error, ExportError::Auth { .. });
+        assert_eq!(status.is_denied(), is_denied, "{error}");
     }
 }
 

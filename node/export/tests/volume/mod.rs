@@ -177,11 +177,16 @@ async fn the_export_warns_pauses_and_resumes_when_there_is_room() {
         was_warned |= export.warning().contains("after which the export pauses");
     };
     assert!(was_warned);
-    // The operator reads the size after these words.
+    // Operators before 0.12.0 read the size after these words.
     for text in [&error, &export.warning()] {
         let (_, rest) = text.split_once("MongoDB's volume of ").unwrap();
         let mebibytes: u64 = rest.split_once(" MiB").unwrap().0.parse().unwrap();
         assert!((768..=1_024).contains(&mebibytes), "{text}");
+        let status = raftery_export::ExportStatus {
+            warning: Some(text.clone()),
+            ..Default::default()
+        };
+        assert_eq!(status.full_volume_mib(), Some(mebibytes));
     }
     assert!(error.contains("whenFull: DropOldest"), "{error}");
     // What is left suffices to recover from a crash.

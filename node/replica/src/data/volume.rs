@@ -6,7 +6,7 @@ use raftery_config::NodeConfig;
 use raftery_state::LogRetentionOptions;
 use tracing::info;
 
-use crate::data::working_memory::WorkingMemory;
+use crate::limits::memory::container_shares;
 
 /// A volume has room for at least so many segments. The log, the reserve and the store's dead
 /// records take about ten.
@@ -24,11 +24,11 @@ pub struct VolumeSpace {
 
 /// Makes the segments smaller if the volume or the memory is small, unless the user has chosen their size.
 pub fn fit_segments(config: &mut NodeConfig) {
-    if let Some(memory) = WorkingMemory::of_container()
+    if let Some(bytes_max) = container_shares().segment_bytes_max()
         && !config.is_segment_size_given
-        && memory.segment_bytes_max() < config.segment_bytes
+        && bytes_max < config.segment_bytes
     {
-        config.segment_bytes = memory.segment_bytes_max();
+        config.segment_bytes = bytes_max;
         info!(
             segment_bytes = config.segment_bytes,
             "the memory limit is small: using smaller segments"
@@ -52,8 +52,7 @@ pub fn fit_segments(config: &mut NodeConfig) {
 pub(crate) fn log_retention(config: &NodeConfig) -> LogRetentionOptions {
     let defaults = LogRetentionOptions::default();
     let share = smallest_volume_bytes(config).unwrap_or(u64::MAX) / SEGMENTS_PER_VOLUME;
-    let in_memory =
-        WorkingMemory::of_container().map_or(u64::MAX, |it| 2 * it.buffer_bytes() as u64);
+    let in_memory = (container_shares().buffer_bytes()).map_or(u64::MAX, |it| 2 * it as u64);
     LogRetentionOptions {
         lagging_bytes_max: defaults.lagging_bytes_max.min(2 * share).min(in_memory),
         spare_on_disk_bytes: defaults.spare_on_disk_bytes.min(share),

@@ -138,6 +138,13 @@ impl Handle {
         status.progress.iter().map(progress).collect()
     }
 
+    /// Returns the state of the export to MongoDB, which is empty unless this member runs it.
+    #[must_use]
+    pub fn export_status(&self) -> raftery_export::ExportStatus {
+        let export = self.running_cell().get().and_then(|it| it.export.as_ref());
+        export.map(ExportHandle::status).unwrap_or_default()
+    }
+
     /// Returns the state of the ledger and its export.
     #[must_use]
     pub async fn ledger_status(&self) -> LedgerStatus {

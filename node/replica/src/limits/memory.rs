@@ -9,13 +9,16 @@ mod uses;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use raftery_config::NodeConfig;
+use raftery_state::MemoryShares;
 use tracing::info;
 
 use self::budget::Budget;
 pub use self::clients::ClientMemory;
-pub use self::connection::ConnectionMemory;
+pub use self::connection::{ConnectionMemory, SocketLoan};
+use self::container::MemoryFiles;
 use self::uses::{CALL_BYTES, CONNECTION_BYTES};
 pub use self::uses::{MemoryUse, STREAM_BYTES};
 
@@ -23,12 +26,35 @@ const MIB: u64 = 1 << 20;
 /// How much larger than `--max-request-bytes` a request message may be, as in etcd.
 pub const MESSAGE_OVERHEAD_BYTES_MAX: usize = 512 << 10;
 
-static CONTAINER_LIMIT: LazyLock<Option<u64>> = LazyLock::new(container::limit_bytes);
+static CONTAINER: LazyLock<MemoryFiles> = LazyLock::new(MemoryFiles::of_process);
+/// `u64::MAX`: there is none.
+static CONTAINER_LIMIT: LazyLock<AtomicU64> =
+    LazyLock::new(|| CONTAINER.limit_bytes().unwrap_or(u64::MAX).into());
 
-/// Returns the memory limit of this process's control group, if it has one.
+/// Returns the memory limit of this process's control group, if it has one. It may change while a member runs.
 #[must_use]
 pub fn container_limit_bytes() -> Option<u64> {
-    *CONTAINER_LIMIT
+    Some(CONTAINER_LIMIT.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
+}
+
+/// Returns the division of [`container_limit_bytes`].
+#[must_use]
+pub fn container_shares() -> MemoryShares {
+    MemoryShares::of(CONTAINER_LIMIT.load(Ordering::Relaxed))
+}
+
+/// Reads the limit again. It stays as it is if that fails, for example for lack of file descriptors.
+pub(crate) fn reread_container_limit() {
+    if let Some(bytes) = CONTAINER.limit_bytes() {
+        CONTAINER_LIMIT.store(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Returns the kernel's memory that counts towards the limit and cannot be reclaimed, such as socket buffers. Only
+/// cgroup v2 reports it.
+#[must_use]
+pub fn container_kernel_bytes() -> Option<u64> {
+    CONTAINER.kernel_bytes()
 }
 
 /// Returns the file `cpu.stat` of this process's control group, if the group has a CPU limit.
@@ -68,7 +94,7 @@ impl MemoryPlan {
     /// Returns the plan for these settings and the memory limit of this process.
     #[must_use]
     pub fn new(config: &NodeConfig) -> Self {
-        match Budget::new(*CONTAINER_LIMIT, config.pool_memory_bytes) {
+        match Budget::new(container_limit_bytes(), config.pool_memory_bytes) {
             Some(budget) => Self::sharing(budget.total),
             None => Self::unlimited(config),
         }
@@ -133,7 +159,7 @@ impl MemoryPlan {
         };
         info!(
             source,
-            container_limit_mib = CONTAINER_LIMIT.map(|bytes| bytes / MIB),
+            container_limit_mib = container_limit_bytes().map(|bytes| bytes / MIB),
             sum_mib = self.is_limited.then_some(self.requests / MIB),
             "memory for clients"
         );

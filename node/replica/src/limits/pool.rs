@@ -27,7 +27,7 @@ use crate::limits::log_limit::LogLimit;
 use crate::metrics::Metrics;
 
 /// Time without progress after which a transfer gives way to another client.
-const STALL_BESIDE_OTHERS_MAX: Duration = Duration::from_secs(3);
+pub(super) const STALL_BESIDE_OTHERS_MAX: Duration = Duration::from_secs(3);
 /// Time without progress after which a transfer gives way to its own client's requests. Long enough for
 /// hundreds of large messages that share one slow connection.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
@@ -338,13 +338,33 @@ impl Resource {
         self.lock().shares.lanes.held()
     }
 
-    pub(super) fn connections_beyond(&self, amount: u64) -> Vec<Caller> {
-        self.lock().shares.lanes.connections_beyond(amount)
+    pub(super) fn connections_beyond(
+        &self,
+        amount: u64,
+        goes_first: &dyn Fn(Caller) -> bool,
+    ) -> Vec<Caller> {
+        self.lock()
+            .shares
+            .lanes
+            .connections_beyond(amount, goes_first)
     }
 
     fn drop_stalled(&self, now: Instant, wanted: Option<(Holder, u64)>) {
         for Dependent { pool, transfer, .. } in self.choose_stalled(now, wanted) {
             pool.drop_transfer(&transfer);
+        }
+    }
+
+    /// Ends the transfers that have stalled longest, but at least for `stall_min`, until they have held `amount`.
+    pub(super) fn reclaim(&self, now: Instant, mut amount: u64, stall_min: Duration) {
+        let stalled_for = |it: &Dependent| it.transfer.stalled_for(now);
+        let is_stalled = |it: &&Dependent| stalled_for(it) >= stall_min;
+        let mut stalled =
+            Vec::from_iter(self.lock().transfers.values().filter(is_stalled).cloned());
+        stalled.sort_by_cached_key(stalled_for);
+        while let Some(longest) = stalled.pop().filter(|_| amount > 0) {
+            amount = amount.saturating_sub(longest.amount);
+            longest.pool.drop_transfer(&longest.transfer);
         }
     }
 

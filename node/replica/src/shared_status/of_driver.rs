@@ -8,6 +8,7 @@ use raftery_driver::{Clients, Divergence, Driver};
 use raftery_raft::{Instant, LogIndex, MemberId, RoleKind, Status};
 
 use super::SharedStatus;
+use crate::clock;
 
 impl SharedStatus {
     /// Updates role, leader and term.
@@ -18,8 +19,11 @@ impl SharedStatus {
         let is_learner = status.role == RoleKind::Learner;
         self.is_learner.store(is_learner, Ordering::Relaxed);
         self.has_been_voter.fetch_or(!is_learner, Ordering::Relaxed);
+        if status.leader.is_none() && self.leader().is_some() {
+            (self.leader_lost_ms).store(clock::now_ms(), Ordering::Relaxed);
+        }
         self.leader
-            .store(status.leader.map_or(0, |id| id.0), Ordering::Relaxed);
+            .store(status.leader.map_or(0, |id| id.0), Ordering::Release);
         self.term.store(status.term.0, Ordering::Relaxed);
     }
 
@@ -147,10 +151,17 @@ impl SharedStatus {
         self.is_established_leader.load(Ordering::Relaxed)
     }
 
+    /// Returns for how long no leader has been known; `None` if one is.
+    pub(crate) fn time_without_leader(&self) -> Option<Duration> {
+        let lost_ms = || self.leader_lost_ms.load(Ordering::Relaxed);
+        (self.leader().is_none())
+            .then(|| Duration::from_millis(clock::now_ms().saturating_sub(lost_ms())))
+    }
+
     /// Returns the leader, if one is known.
     #[must_use]
     pub fn leader(&self) -> Option<MemberId> {
-        let leader = self.leader.load(Ordering::Relaxed);
+        let leader = self.leader.load(Ordering::Acquire);
         (leader != 0).then_some(MemberId(leader))
     }
 

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use raftery_fs::RealFs;
 use raftery_state::auth::Auth;
-use raftery_state::{State, StoredMemory};
+use raftery_state::{Growth, MemoryLimit, State, StoredMemory};
+
+use crate::limits::memory::container_limit_bytes;
 
 #[derive(Debug, Default)]
 pub(crate) struct PublishedMemory {
@@ -55,7 +57,38 @@ impl PublishedMemory {
         self.details().stored
     }
 
+    /// Returns true if more entries may not fit into this member's limit until a compaction is swept.
+    pub(crate) fn awaits_sweep(&self) -> bool {
+        container_limit_bytes().is_some_and(|bytes| awaits_sweep(bytes, self.get()))
+    }
+
     fn details(&self) -> MutexGuard<'_, Details> {
         self.details.lock().expect("no holder of the lock panics")
+    }
+}
+
+/// The history that overwrites leave in a full store fits anyway. Otherwise each compaction would stop such a member.
+fn awaits_sweep(bytes: u64, stored: StoredMemory) -> bool {
+    let compacts = false;
+    let limit = MemoryLimit { bytes, compacts };
+    let history_max = limit.bytes_max(Growth::Overwrite) - limit.bytes_max(Growth::Create);
+    limit.awaits_sweep(stored) && stored.bytes >= stored.live_bytes + history_max
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_that_is_full_of_live_keys_keeps_applying_during_a_sweep() {
+        for (mib, live_mib, waits) in [(180, 10, true), (195, 180, false), (196, 180, true)] {
+            let stored = StoredMemory {
+                bytes: mib << 20,
+                live_bytes: live_mib << 20,
+                uncompacted_writes: 0,
+                is_sweeping: true,
+            };
+            assert_eq!(awaits_sweep(256 << 20, stored), waits, "{mib} {live_mib}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raftery_proto::Failure;
 use raftery_proto::peer::StageState;
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_raft::MemberId;
@@ -84,7 +85,11 @@ impl FanOut {
             return Status::unavailable("too few members can stage the data");
         };
         let code = rank(status).map_or(Code::Unavailable, |_| status.code());
-        Status::new(code, format!("member {id}: {}", status.message()))
+        let named = Status::new(code, format!("member {id}: {}", status.message()));
+        match Failure::of(status) {
+            Failure::DiskFull => Failure::DiskFull.mark(named),
+            _ => named,
+        }
     }
 }
 

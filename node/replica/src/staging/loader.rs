@@ -3,6 +3,7 @@
 use std::thread::{self, JoinHandle};
 
 use raftery_fs::RealFs;
+use raftery_proto::Failure;
 use raftery_state::{Growth, ImportError, ImportSource, MemoryLimit};
 use raftery_store::{ImportedWrite, Stage, StageDir, StageSummary, StoreIoError};
 use tonic::Status;
@@ -14,7 +15,6 @@ use crate::error::RequestError;
 const SYNC_BYTES: u64 = 8 << 20;
 /// A stage leaves this much of the disk to the log and the store.
 const FREE_BYTES_MIN: u64 = 2 << 20;
-const DISK_FULL: &str = "its disk is full; free space or expand the volume";
 
 #[derive(Debug)]
 pub(super) struct Loader {
@@ -77,9 +77,7 @@ impl Loader {
         match limit.filter(|it| self.memory_bytes() >= it.bytes_max(Growth::Import)) {
             _ if bytes == 0 => Ok(()),
             Some(limit) => Err(refusal(ImportError::NoMemory(limit.bytes))),
-            None if free_bytes < bytes + FREE_BYTES_MIN => {
-                Err(Status::resource_exhausted(DISK_FULL))
-            }
+            None if free_bytes < bytes + FREE_BYTES_MIN => Err(disk_full()),
             None => Ok(()),
         }
     }
@@ -132,9 +130,14 @@ pub(super) fn refusal(error: ImportError) -> Status {
     RequestError::from(error).into()
 }
 
+fn disk_full() -> Status {
+    let text = "its disk is full; free space or expand the volume";
+    Failure::DiskFull.mark(Status::resource_exhausted(text))
+}
+
 pub(super) fn disk_status(error: &StoreIoError) -> Status {
     match error.is_out_of_space() {
-        true => Status::resource_exhausted(DISK_FULL),
+        true => disk_full(),
         false => Status::unavailable(error.to_string()),
     }
 }

@@ -27,6 +27,10 @@ const ENTRIES_PER_LOCK: usize = 256;
 const LOCK_ATTEMPTS_MAX: usize = 16;
 /// How long to wait before retrying an entry after the disk was full, or a value was unreadable.
 const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How often a member whose memory is full checks whether a sweep has freed some.
+const SWEEP_CHECK_PERIOD: Duration = Duration::from_millis(10);
+/// The longest wait for that. A sweep never runs on a full disk, and waits for a rewrite of the store.
+const SWEEP_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The exit code of a node whose disk has failed.
 const EXIT_DISK_FAILED: i32 = 11;
 
@@ -128,6 +132,7 @@ impl ApplyTask {
         later: &mut mpsc::UnboundedReceiver<ApplyWork>,
     ) -> Result<(), StateError> {
         while !work.waiting.is_empty() {
+            self.wait_for_sweep(work).await;
             let before = work.waiting.len();
             let AppliedChunk {
                 applied, answers, ..
@@ -169,6 +174,21 @@ impl ApplyTask {
             }
         }
         Ok(())
+    }
+
+    /// Waits while the stored state is at the memory limit, and a compaction is about to shrink it.
+    async fn wait_for_sweep(&self, work: &mut ApplyProgress) {
+        while self.shared.memory.awaits_sweep() {
+            let since = work.awaits_sweep_since.get_or_insert_with(Instant::now);
+            if since.elapsed() > SWEEP_WAIT_MAX || self.shared.is_full() || self.driver.is_closed()
+            {
+                return;
+            }
+            // Ignore an error: the driver has ended.
+            let _ = self.driver.send(DriverInput::ApplyProgress);
+            tokio::time::sleep(SWEEP_CHECK_PERIOD).await;
+        }
+        work.awaits_sweep_since = None;
     }
 
     /// Applies some of the waiting entries and flushes the store. Applies none if the disk is full.
@@ -239,7 +259,9 @@ impl ApplyTask {
         may_take_long: bool,
     ) -> Result<AppliedChunk, StateError> {
         let started = Instant::now();
-        let ApplyProgress { waiting, reported } = work;
+        let ApplyProgress {
+            waiting, reported, ..
+        } = work;
         let waiting_before = waiting.len();
         let mut answers = Vec::new();
         let mut result = Ok(());
@@ -441,6 +463,7 @@ impl ApplyTask {
 struct ApplyProgress {
     waiting: VecDeque<CommittedEntry>,
     reported: ReportedValues,
+    awaits_sweep_since: Option<Instant>,
 }
 
 /// The result of applying some entries.

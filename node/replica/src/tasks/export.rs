@@ -34,6 +34,10 @@ impl ExportHandle {
         self.status.borrow().last_error.clone()
     }
 
+    pub(crate) fn status(&self) -> ExportStatus {
+        self.status.borrow().clone()
+    }
+
     /// Returns what needs attention although the export works.
     #[must_use]
     pub fn warning(&self) -> Option<String> {

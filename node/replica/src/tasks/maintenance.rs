@@ -286,6 +286,8 @@ fn free_space(
             yield_lock(held);
             continue;
         };
+        // The sweep waits for this rewrite, and new entries for the sweep.
+        is_paced &= !shared.memory.awaits_sweep();
         if is_paced && running.sync_copy_after(REWRITE_PART_BYTES)? {
             thread::sleep(REWRITE_PAUSE);
         }

@@ -456,6 +456,7 @@ impl IncomingStream {
                 wall_clock_unix_ms: crate::clock::wall_clock_ms().max(1),
                 client_certificate_expiry_unix_ms: self.streams.shared.offered_certificate_expiry(),
                 is_full: self.streams.shared.is_full(),
+                memory_limit_bytes: container_limit_bytes().unwrap_or(u64::MAX),
                 is_damaged: self.streams.shared.store.damage().lost_values > 0,
                 held: Some(witness::sign(
                     &self.streams.me,

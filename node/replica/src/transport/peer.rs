@@ -1,10 +1,11 @@
 //! The task that sends messages to one peer and keeps the streams to it open.
 //!
 //! The control stream exists only while the data stream does. So no acknowledgement can overtake a handshake, whose
-//! `last_index` would then look like that of a disk that was rolled back.
+//! `last_index` would then look like that of a disk that was rolled back. The exception are answers on the peer's own
+//! stream; see [`PeerTask::answered`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::Either;
@@ -57,6 +58,8 @@ pub(super) struct PeerTask {
     pub(super) link: Arc<Link>,
     /// Whether control messages go into their own queue.
     pub(super) is_control_open: Arc<AtomicBool>,
+    /// The highest index that this member has acknowledged on the peer's own stream since it began to connect.
+    pub(super) answered: Arc<AtomicU64>,
 }
 
 impl PeerTask {
@@ -75,8 +78,11 @@ impl PeerTask {
                 // The peer was removed, or another task connects to its new URL.
                 StreamEnd::QueueClosed => return,
                 StreamEnd::Broken(reason) => {
-                    self.peer_versions.on_disconnected(self.id);
-                    self.link.is_active.set(0);
+                    // A task that has replaced this one may be connected.
+                    if !queue.is_closed() {
+                        self.peer_versions.on_disconnected(self.id);
+                        self.link.is_active.set(0);
+                    }
                     self.link.failures.inc();
                     if std::mem::take(&mut was_connected) {
                         info!(peer = %self.id, url, reason, "connection to peer lost");
@@ -138,8 +144,9 @@ impl PeerTask {
         control: &mut Queue,
         was_connected: &mut bool,
     ) -> StreamEnd {
+        self.answered.store(0, Ordering::SeqCst);
         let opened = PeerStream::open(&self.connector, url, Lane::Data, self.handshake()).await;
-        let (mut stream, answer) = match opened {
+        let (mut stream, mut answer) = match opened {
             Ok(opened) => opened,
             Err(failure) => {
                 if failure.is_refused {
@@ -148,6 +155,17 @@ impl PeerTask {
                 return StreamEnd::Broken(failure.reason);
             }
         };
+        // While the handshake was under way, this process may have acknowledged entries on the peer's stream, or on that
+        // of the task that has replaced this one.
+        let answered = match queue.is_closed() {
+            true => u64::MAX,
+            false => self.answered.load(Ordering::SeqCst),
+        };
+        if answer.kind() == peer_notice::Kind::RolledBack
+            && (1..=answered).contains(&answer.acknowledged)
+        {
+            answer.set_kind(peer_notice::Kind::Accepted);
+        }
         let has_control = answer.has_control;
         if let Err(reason) = self.check_version(&answer) {
             return StreamEnd::Broken(reason);
@@ -285,6 +303,7 @@ impl PeerTask {
                 Some(took) if measures => {
                     self.link.on_round_trip(took);
                     self.shared.peers.on_answer(id, &notice, took);
+                    self.peer_versions.on_ping_answered(id, &notice);
                     let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
                     if is_full.replace(notice.is_full) != Some(notice.is_full) {
                         let is_full = notice.is_full;

@@ -44,6 +44,17 @@ impl PeerVersions {
         self.peers().insert(peer, statement);
     }
 
+    /// Records the memory limit from a peer's answer to a ping.
+    pub(crate) fn on_ping_answered(&self, peer: MemberId, answer: &proto::PeerNotice) {
+        if let Some(statement) = self.peers().get_mut(&peer) {
+            match answer.memory_limit_bytes {
+                0 => {}
+                u64::MAX => statement.memory_limit_bytes = 0,
+                bytes => statement.memory_limit_bytes = bytes,
+            }
+        }
+    }
+
     /// Forgets a peer whose connection broke: it may come back with another build.
     pub(crate) fn on_disconnected(&self, peer: MemberId) {
         self.peers().remove(&peer);

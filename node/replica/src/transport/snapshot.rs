@@ -28,8 +28,8 @@ use tracing::warn;
 
 use super::{codec, membership_codec};
 use crate::data::state_lock::StateLock;
-use crate::data::working_memory::fits_beside_new_index;
 use crate::events::EventSender;
+use crate::limits::memory::container_shares;
 use crate::metrics::{Counter, Metrics};
 use crate::shared_status::SharedStatus;
 use crate::staging::Staging;
@@ -308,7 +308,7 @@ impl IncomingSnapshot {
         let live = Arc::clone(&self.state);
         let finish = move || {
             let index_bytes = live.read().store.index_memory().bytes;
-            Ok(if fits_beside_new_index(index_bytes) {
+            Ok(if index_bytes <= container_shares().old_index_max() {
                 receiver.finish()
             } else {
                 receiver.finish_without_index()

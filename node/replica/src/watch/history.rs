@@ -6,7 +6,7 @@ use raftery_fs::RealFs;
 use raftery_store::{
     Event, EventSearch, HistoryPosition, LocatedEvent, LocatedEvents, StoreError, StoreIoError,
 };
-use raftery_watch::{CatchUp, EventList, HistoryPart, event_bytes};
+use raftery_watch::{CatchUp, EventList, HistoryPart, encoded_bytes_max, event_bytes};
 
 use super::disk_pace::DiskPace;
 use super::queue::{BLOCK_BYTES, EVENT_COPIES, Room};
@@ -66,6 +66,7 @@ impl Attempt {
 struct Part {
     events: Vec<Arc<Event>>,
     bytes: usize,
+    encoded_bytes: usize,
     next: HistoryPosition,
     /// The reserved memory and its size.
     memory: Option<(u64, Held)>,
@@ -90,13 +91,22 @@ impl HistoryReader {
         }
     }
 
-    /// Returns the most bytes of events that one revision may have now, unless it is read in fragments.
-    fn revision_bytes_max(&self) -> u64 {
-        let bytes_max = self.answers.response_bytes_max();
-        match self.answers.clients.is_limited() {
-            true => bytes_max.min(self.memory.counted_max() / EVENT_COPIES as u64),
-            false => bytes_max,
+    /// Returns the size from which on a revision is read in fragments for the watchers that allow them.
+    fn whole_bytes_max(&self) -> u64 {
+        let mut bytes_max = self.answers.response_bytes_max();
+        if self.answers.clients.is_limited() {
+            bytes_max = bytes_max.min(self.memory.counted_max() / EVENT_COPIES as u64);
         }
+        (bytes_max / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX)
+    }
+
+    /// Returns true if a part may be sent as one response. One that holds the whole pool is the only one that does, so
+    /// it may also use half of the free memory.
+    fn fits(&self, part: &Part) -> bool {
+        let clients = &self.answers.clients;
+        let memory_max = || self.memory.counted_max() + clients.free_bytes() / 2;
+        part.encoded_bytes as u64 <= self.answers.response_bytes_max()
+            && (!clients.is_limited() || part.memory_bytes() <= memory_max())
     }
 
     /// Reads the part that `catch_up` needs, and waits for memory as long as that takes. Returns `None` if the
@@ -172,8 +182,7 @@ impl HistoryReader {
         let is_fragment = catch_up.fragment_start().is_some();
         let first = HistoryPosition::start_of(catch_up.from());
         let mut part = Part::new(catch_up.fragment_start().unwrap_or(first), memory);
-        let whole_bytes_max =
-            (self.revision_bytes_max() / 2).clamp(PART_BYTES as u64, WHOLE_BYTES_MAX);
+        let whole_bytes_max = self.whole_bytes_max();
         let mut turn = self.answers.wait_for_turn();
         let mut search = EventSearch::new(catch_up.ranges());
         while !room.is_closed() {
@@ -221,7 +230,7 @@ impl HistoryReader {
                         revision,
                     }));
                 }
-            } else if part.bytes as u64 > self.revision_bytes_max() {
+            } else if !self.fits(&part) {
                 self.memory.refuse();
                 return Ok(Attempt::without_events(HistoryPart::TooLarge { revision }));
             }
@@ -273,6 +282,7 @@ impl Part {
         Self {
             events: Vec::new(),
             bytes: 0,
+            encoded_bytes: 0,
             next,
             memory,
         }
@@ -280,11 +290,12 @@ impl Part {
 
     fn push(&mut self, event: Event) {
         self.bytes += event_bytes(&event);
+        self.encoded_bytes += encoded_bytes_max(&event);
         self.events.push(Arc::new(event));
     }
 
     fn memory_bytes(&self) -> u64 {
-        (EVENT_COPIES * self.bytes) as u64
+        (self.bytes + self.encoded_bytes) as u64
     }
 
     /// Reserves memory for the events so far. Never waits: other parts could wait for the memory of this one.

@@ -5,6 +5,7 @@ mod boundaries;
 mod cold;
 mod common;
 mod damage;
+mod forecast;
 mod forged;
 mod outlines;
 mod real;

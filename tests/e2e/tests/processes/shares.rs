@@ -1,6 +1,6 @@
 //! No client starves another, and no client makes a member run out of memory.
 
-mod control_group;
+pub(crate) mod control_group;
 mod crowd;
 mod full_pool;
 mod greed;
@@ -13,6 +13,7 @@ mod memory;
 mod protocol;
 pub(crate) mod raw_client;
 mod slow_reads;
+mod stalled_clients;
 
 use std::time::Duration;
 

@@ -106,7 +106,10 @@ impl History {
         };
         let mut has_overshot = false;
         for rule in &write.rules {
-            for (prefix, added) in write.growth.by_prefix(rule) {
+            for (prefix, mut added) in write.growth.by_prefix(rule) {
+                // The sum covers both branches, so only the growth of one key proves that a write was large.
+                let keys_below = write.growth.0.iter().filter(|it| it.0.starts_with(&prefix));
+                added.bytes = keys_below.map(|it| it.1.bytes).max().unwrap_or(0);
                 let mut unknown = LiveCount::default();
                 for pair in self.moments[write.applied..].windows(2) {
                     let mut grown = pair[1].keys.beyond(&pair[0].keys);
@@ -177,11 +180,12 @@ impl Sizes {
     }
 }
 
-/// Returns true if a write that has `added` so much may not lead to `total`.
+/// Returns true if a write that has `added` so much may not lead to `total`. The values of these runs are too small
+/// to use up the room for updates of at most 1 KiB.
 pub(super) fn exceeds(rule: &QuotaRule, total: LiveCount, added: LiveCount) -> bool {
     let percent = if added.keys > 0 { 100 } else { 110 };
     (added.keys > 0 && rule.keys_max.is_some_and(|max| total.keys > max))
-        || (added.bytes > 0
+        || ((added.keys > 0 || added.bytes > 1 << 10)
             && rule
                 .bytes_max
                 .is_some_and(|max| total.bytes * 100 > max * percent))

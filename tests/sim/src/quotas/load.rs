@@ -77,7 +77,13 @@ fn key(rng: &mut Rng) -> Bytes {
 
 fn put(rng: &mut Rng) -> PutOp {
     let ignore_value = rng.u8(..10) == 0;
-    let length = if ignore_value { 0 } else { rng.usize(..6) * 30 };
+    // Only the last length can enlarge a key by more than 1 KiB.
+    let lengths = [0, 30, 60, 90, 120, 1_100];
+    let length = if ignore_value {
+        0
+    } else {
+        lengths[rng.usize(..6)]
+    };
     PutOp {
         key: key(rng),
         value: vec![b'v'; length].into(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use raftery_proto::Failure;
 use raftery_raft::MemberId;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -19,8 +20,6 @@ use crate::transport::failure_reason;
 /// The pause doubles, because each attempt reads whole stores. All of them outlast the operator's deadline.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS_MAX: u32 = 11;
-/// The end of etcd's message, which members of all releases use.
-const FUTURE_REVISION: &str = "is a future revision";
 
 /// How this member's data compares with that of others. Each text is the evidence, for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -124,7 +123,7 @@ impl Handle {
                     format!("has {}", other.hash)
                 }
                 // It has applied at least the same entries, and has made fewer revisions of them.
-                Err(status) if status.message().ends_with(FUTURE_REVISION) => {
+                Err(status) if Failure::of(&status) == Failure::FutureRevision => {
                     groups.entry(None).or_default().push(id);
                     "has no such revision".to_owned()
                 }

@@ -1,14 +1,15 @@
 //! The memory of all clients: their pools, and the budget that sizes them.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raftery_config::NodeConfig;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::budget::{Budget, Usage};
+use super::budget::{Budget, STALL_MIN, Usage};
 use super::guests::Guests;
 use super::uses::MemoryUse;
 use super::{MemoryPlan, container_limit_bytes};
@@ -19,6 +20,8 @@ use crate::metrics::{Gauge, Metrics};
 
 /// More calls, streams or bytes of connections than the limits on connections permit.
 const UNLIMITED: u64 = 1 << 48;
+/// About what the libraries and the kernel hold for a stalled connection.
+const STALLED_BYTES: u64 = 128 << 10;
 
 /// The memory of all clients of a node. With a limit, all pools borrow from one budget. Without one, each has a large
 /// fixed size.
@@ -37,9 +40,27 @@ pub(super) struct Limited {
     budget: Mutex<(Budget, Instant)>,
     resource: Arc<Resource>,
     pub(super) guests: Guests,
-    /// The signals that close the connections.
-    connections: Mutex<HashMap<Caller, CancellationToken>>,
+    connections: Mutex<HashMap<Caller, Arc<Signals>>>,
     logged: LogLimit,
+}
+
+/// What the budget and a connection tell each other.
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    /// The connection must close at once.
+    pub(super) evicted: CancellationToken,
+    /// Since when its client has taken nothing of what it is sent.
+    blocked_since: Mutex<Option<Instant>>,
+}
+
+impl Signals {
+    pub(super) fn blocked_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        lock(&self.blocked_since)
+    }
+
+    fn blocked_for(&self, now: Instant) -> Duration {
+        (self.blocked_since()).map_or(Duration::ZERO, |since| now.duration_since(since))
+    }
 }
 
 impl ClientMemory {
@@ -97,6 +118,26 @@ impl ClientMemory {
         Arc::clone(&self.pools[usage as usize])
     }
 
+    /// Returns how much more clients may have now; 0 if the memory is not limited.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let free = |it: &Limited| it.budget_bytes().saturating_sub(it.resource.held());
+        self.limited.as_ref().map_or(0, free)
+    }
+
+    /// Returns for how long the process has been about to reach its limit.
+    pub(crate) fn critical_for(&self) -> Option<Duration> {
+        lock(&self.limited.as_ref()?.budget).0.critical_for
+    }
+
+    /// Resizes the pools to a new limit of the container.
+    pub(crate) fn set_limit(&self, limit: Option<u64>) {
+        if let Some(limited) = &self.limited {
+            let (budget, _) = &mut *lock(&limited.budget);
+            budget.set_limit(limit);
+            limited.resource.resize(budget.sizes());
+        }
+    }
+
     /// Resizes the pools to what the `stored` state and the rest of the `process` leave, and closes the connections that
     /// no longer fit.
     pub(crate) fn balance(&self, now: Instant, stored: u64, process: u64) {
@@ -118,11 +159,19 @@ impl ClientMemory {
         self.used.set(clients.cast_signed());
         self.size.set(budget.for_clients().cast_signed());
         self.pools.iter().for_each(|pool| pool.report_size());
-        for connection in limited.resource.connections_beyond(budget.kept_max()) {
-            let Some(close) = limited.connections().remove(&connection) else {
-                continue;
-            };
-            close.cancel();
+        let signals = |connection: Caller| limited.connections().get(&connection).cloned();
+        let goes_first = |connection| {
+            signals(connection)
+                .is_some_and(|it| it.blocked_for(now) >= STALL_MIN || it.evicted.is_cancelled())
+        };
+        let beyond = (limited.resource).connections_beyond(budget.kept_max(), &goes_first);
+        let mut closing = Vec::from_iter(beyond.into_iter().filter_map(signals));
+        if let Some((bytes, stall_min)) = budget.shortage(process) {
+            closing.extend(limited.stalled(now, bytes.div_ceil(STALLED_BYTES), stall_min));
+            limited.resource.reclaim(now, bytes, stall_min);
+        }
+        for open in closing.iter().filter(|it| !it.evicted.is_cancelled()) {
+            open.evicted.cancel();
             self.pool(MemoryUse::Connections).count_drop();
             if limited.logged.allows("closed") {
                 warn!(
@@ -146,11 +195,20 @@ impl Limited {
         }
     }
 
+    /// Returns up to `count` connections that have been blocked longest, but at least for `stall_min`.
+    fn stalled(&self, now: Instant, count: u64, stall_min: Duration) -> Vec<Arc<Signals>> {
+        let is_stalled = |it: &&Arc<Signals>| it.blocked_for(now) >= stall_min;
+        let mut stalled = Vec::from_iter(self.connections().values().filter(is_stalled).cloned());
+        stalled.sort_by_cached_key(|it| Reverse(it.blocked_for(now)));
+        stalled.truncate(count as usize);
+        stalled
+    }
+
     pub(super) fn budget_bytes(&self) -> u64 {
         lock(&self.budget).0.for_clients()
     }
 
-    pub(super) fn connections(&self) -> MutexGuard<'_, HashMap<Caller, CancellationToken>> {
+    pub(super) fn connections(&self) -> MutexGuard<'_, HashMap<Caller, Arc<Signals>>> {
         lock(&self.connections)
     }
 }
@@ -165,7 +223,9 @@ fn fixed_pool(usage: MemoryUse, config: &NodeConfig, metrics: &Metrics) -> Pool 
         MemoryUse::WatchEvents => shared(plan.watch_events).counting_at_most(plan.watch_events / 8),
         MemoryUse::Watchers => shared(plan.watchers),
         MemoryUse::Requests => shared(plan.requests),
-        MemoryUse::Calls | MemoryUse::Streams | MemoryUse::Connections => shared(UNLIMITED),
+        MemoryUse::Calls | MemoryUse::Streams | MemoryUse::Connections | MemoryUse::SendBuffers => {
+            shared(UNLIMITED)
+        }
         MemoryUse::PeerRequests => shared(plan.peer_requests),
         MemoryUse::AdminRequests => shared(plan.admin_requests),
         MemoryUse::UnreadAnswers => Pool::in_turns(name, plan.unread_answers, metrics),

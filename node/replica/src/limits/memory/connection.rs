@@ -4,14 +4,16 @@
 //! turn as a *guest*: it is served for a moment, and stays only if it gets memory meanwhile.
 
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use std::time::Instant;
 
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::clients::ClientMemory;
+use super::clients::{ClientMemory, Signals};
 use super::uses::{CONNECTION_BYTES, MemoryUse, TLS_BYTES};
 use crate::error::RequestError;
 use crate::limits::caller::{Caller, User};
-use crate::limits::pool::Held;
+use crate::limits::pool::{Held, InTransit};
 
 /// The memory of one client connection. Dropping it gives the memory back.
 #[derive(Debug)]
@@ -21,22 +23,27 @@ pub struct ConnectionMemory {
     bytes: OnceLock<u64>,
     origin: OnceLock<User>,
     held: OnceLock<Held>,
-    evicted: CancellationToken,
+    signals: Arc<Signals>,
 }
+
+/// Memory for the unsent data of a connection. If the connection stalls while others need it, it is evicted.
+#[derive(Debug)]
+pub struct SocketLoan(Option<InTransit<(Held, DropGuard)>>);
 
 impl ConnectionMemory {
     /// Returns `None` if the memory is not limited.
     #[must_use]
     pub fn new(clients: &Arc<ClientMemory>, caller: Caller) -> Option<Self> {
-        let evicted = CancellationToken::new();
-        (clients.limited.as_ref()?.connections()).insert(caller.of(User::NONE), evicted.clone());
+        let signals = Arc::<Signals>::default();
+        (clients.limited.as_ref()?.connections())
+            .insert(caller.of(User::NONE), Arc::clone(&signals));
         Some(Self {
             clients: Arc::clone(clients),
             caller,
             bytes: OnceLock::new(),
             origin: OnceLock::new(),
             held: OnceLock::new(),
-            evicted,
+            signals,
         })
     }
 
@@ -93,10 +100,54 @@ impl ConnectionMemory {
         }
     }
 
-    /// Returns the signal that the connection must close at once, since the stored data needs its memory.
+    /// Borrows memory for unsent data, if it is available now.
+    #[must_use]
+    pub fn borrow_for_socket(&self, bytes: u64) -> Option<SocketLoan> {
+        let pool = self.clients.pool(MemoryUse::SendBuffers);
+        let (held, transfer) = (
+            pool.try_take(self.caller.of(User::NONE), bytes)?,
+            Arc::default(),
+        );
+        if held.amount() < bytes {
+            // The pool is smaller than one loan.
+            return None;
+        }
+        held.depends_on(&transfer);
+        let content = (held, self.evicted().clone().drop_guard());
+        let loan = SocketLoan(Some(InTransit::new(transfer, content)));
+        loan.set_blocked(false);
+        Some(loan)
+    }
+
+    /// Notes that the connection begins or ceases to wait for its client to read. Stalled ones are evicted first.
+    pub fn set_blocked(&self, is_blocked: bool) {
+        *self.signals.blocked_since() = is_blocked.then(Instant::now);
+    }
+
+    /// Returns the signal that the connection must close at once, since its memory is needed.
     #[must_use]
     pub fn evicted(&self) -> &CancellationToken {
-        &self.evicted
+        &self.signals.evicted
+    }
+}
+
+impl SocketLoan {
+    /// Notes that the connection begins or ceases to wait for its client to read.
+    pub fn set_blocked(&self, is_blocked: bool) {
+        let turn = if is_blocked {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        };
+        let _ = self.0.as_ref().map(|it| it.advance(|_| turn));
+    }
+}
+
+impl Drop for SocketLoan {
+    fn drop(&mut self) {
+        if let Some((_, eviction)) = self.0.take().and_then(InTransit::finish) {
+            eviction.disarm();
+        }
     }
 }
 

@@ -1,27 +1,72 @@
-//! Finds the memory limit and the CPU statistics of this process's control group, in cgroup v1 and v2.
+//! Finds the memory limit and the statistics of this process's control group, in cgroup v1 and v2.
 
 use std::path::{Path, PathBuf};
 
 /// cgroup v1 shows "no limit" as a number near 2^63.
 const UNLIMITED_BYTES_MIN: u64 = 1 << 60;
+/// The lines of `memory.stat` with memory of the kernel that it cannot reclaim. The page cache is not among them.
+const KERNEL_MEMORY: [&str; 4] = ["sock", "slab_unreclaimable", "kernel_stack", "pagetables"];
 
-/// Returns the lowest limit of the process's group and the groups above it.
-pub(super) fn limit_bytes() -> Option<u64> {
-    find_limit(|path| std::fs::read_to_string(path).ok())
+/// The files that describe the memory of the process's group.
+#[derive(Debug)]
+pub(super) struct MemoryFiles {
+    /// Also those of the groups above it.
+    limits: Vec<PathBuf>,
+    statistics: Option<PathBuf>,
+}
+
+impl MemoryFiles {
+    pub(super) fn of_process() -> Self {
+        Self::find(read_file)
+    }
+
+    /// Returns the lowest limit, which is `u64::MAX` if there is none. Returns `None` if a file is unreadable.
+    pub(super) fn limit_bytes(&self) -> Option<u64> {
+        self.read_limit(read_file)
+    }
+
+    pub(super) fn kernel_bytes(&self) -> Option<u64> {
+        parse_kernel_bytes(&read_file(self.statistics.as_ref()?)?)
+    }
+
+    fn find(read: impl Fn(&Path) -> Option<String>) -> Self {
+        // Above `memory.high`, the kernel slows the process down until it misses its heartbeats.
+        let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+        let groups = directories(&read, "memory").unwrap_or_default();
+        let limits = (groups.iter()).flat_map(|group| files.map(|file| group.join(file)));
+        let has_sockets = |path: &PathBuf| read(path).is_some_and(|it| it.contains("\nsock "));
+        Self {
+            limits: limits.filter(|path| read(path).is_some()).collect(),
+            statistics: (groups.iter().map(|it| it.join("memory.stat"))).find(has_sockets),
+        }
+    }
+
+    fn read_limit(&self, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+        self.limits.iter().try_fold(u64::MAX, |lowest, path| {
+            Some(match read(path)?.trim() {
+                "max" => lowest,
+                number => match number.parse().ok()? {
+                    UNLIMITED_BYTES_MIN.. => lowest,
+                    bytes => lowest.min(bytes),
+                },
+            })
+        })
+    }
 }
 
 /// Returns the file `cpu.stat` of the nearest group that limits the CPU time of the process.
 pub(super) fn cpu_statistics() -> Option<PathBuf> {
-    find_cpu_statistics(|path| std::fs::read_to_string(path).ok())
+    find_cpu_statistics(read_file)
 }
 
-fn find_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    // Above `memory.high`, the kernel slows the process down until it misses its heartbeats.
-    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
-    let groups = directories(&read, "memory")?;
-    let paths = (groups.iter()).flat_map(|group| files.map(|file| group.join(file)));
-    let limits = paths.filter_map(|path| read(&path)?.trim().parse().ok());
-    limits.min().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+fn read_file(path: &Path) -> Option<String> {
+    std::fs::read_to_string(path).ok()
+}
+
+fn parse_kernel_bytes(statistics: &str) -> Option<u64> {
+    let lines = statistics.lines().filter_map(|line| line.split_once(' '));
+    let charged = lines.filter(|(name, _)| KERNEL_MEMORY.contains(name));
+    charged.map(|(_, bytes)| bytes.parse::<u64>().ok()).sum()
 }
 
 fn find_cpu_statistics(read: impl Fn(&Path) -> Option<String>) -> Option<PathBuf> {
@@ -73,7 +118,9 @@ mod tests {
                       46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw";
 
     fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
-        find_limit(reader(groups, mounts, files))
+        let read = reader(groups, mounts, files);
+        let limit = MemoryFiles::find(&read).read_limit(&read);
+        Some(limit.unwrap()).filter(|bytes| *bytes < u64::MAX)
     }
 
     fn reader<'a>(
@@ -109,6 +156,24 @@ mod tests {
             let found = find_cpu_statistics(reader(groups, mounts, &files));
             assert_eq!(found, expected.map(PathBuf::from), "{groups}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_limit_is_not_taken_for_none() {
+        let files = MemoryFiles::find(reader("0::/", V2, &[("/cg/memory.max", "512")]));
+        for (text, limit) in [(None, None), (Some(""), None), (Some("900"), Some(900))] {
+            assert_eq!(files.read_limit(|_| text.map(str::to_owned)), limit);
+        }
+    }
+
+    #[test]
+    fn sockets_count_and_the_page_cache_does_not() {
+        let statistics = "anon 9000\nfile 70000\nkernel_stack 1\npagetables 20\nsec_pagetables 7\nsock 300\n\
+                          slab_reclaimable 5000\nslab_unreclaimable 4000\nslab 9000";
+        assert_eq!(parse_kernel_bytes(statistics), Some(4_321));
+        let files = [("/cg/a/memory.stat", statistics)];
+        let found = MemoryFiles::find(reader("0::/a/b", V2, &files)).statistics;
+        assert_eq!(found, Some(files[0].0.into()));
     }
 
     #[test]

@@ -101,7 +101,8 @@ fn random_clients_never_get_the_headroom_and_leak_nothing() {
 
 #[test]
 fn each_use_keeps_its_reserve_whatever_the_others_take() {
-    for usage in MemoryUse::ALL {
+    let has_reserve = |it: &MemoryUse| *it != MemoryUse::SendBuffers;
+    for usage in MemoryUse::ALL.into_iter().filter(has_reserve) {
         let memory = limited(256);
         let others = MemoryUse::ALL.into_iter().filter(|it| *it != usage);
         let _held = Vec::from_iter(others.map(|it| exhaust(&memory, it)));
@@ -264,4 +265,99 @@ fn a_delete_in_a_full_store_leaves_its_clients_connected() {
     let clients = [(); 100].map(|()| connect(&memory, "app").unwrap());
     memory.balance(Instant::now(), 204 * MIB, 235 * MIB);
     assert!(!clients.iter().any(|it| it.evicted().is_cancelled()));
+}
+
+#[test]
+fn clients_that_do_not_read_are_closed_first() {
+    let memory = limited(256);
+    let all = connect_all(&memory, "app");
+    let (old, new) = all.split_at(all.len() / 4 * 3);
+    old.iter().for_each(|it| it.set_blocked(true));
+    for _ in 0..2 {
+        memory.balance(Instant::now() + STALL_MAX, 140 * MIB, 0);
+    }
+    assert!(old.iter().any(|it| it.evicted().is_cancelled()));
+    assert!(!new.iter().any(|it| it.evicted().is_cancelled()));
+}
+
+#[tokio::test]
+async fn only_a_blocked_connection_loses_its_send_buffer_to_others() {
+    let memory = limited(256);
+    let all = [(); 3].map(|()| connect(&memory, "app").unwrap());
+    let [blocked, _flowing, returned] = all
+        .each_ref()
+        .map(|it| it.borrow_for_socket(4 * MIB).unwrap());
+    blocked.set_blocked(true);
+    drop(returned);
+    let rest = [MemoryUse::Calls, MemoryUse::Answers, MemoryUse::Requests];
+    let _rest = rest.map(|it| exhaust(&memory, it));
+    let wanted = (Caller::unique(), 20 * MIB);
+    (memory.pool(MemoryUse::WatchEvents)).drop_stalled(Instant::now() + STALL_MAX, Some(wanted));
+    assert_eq!(
+        all.each_ref().map(|it| it.evicted().is_cancelled()),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn the_budget_follows_the_limit() {
+    let memory = limited(128);
+    let admitted = |limit_mib: Option<u64>| {
+        memory.set_limit(limit_mib.map(|mib| mib * MIB));
+        connect_all(&memory, "app").len()
+    };
+    let at_start = |mib| connect_all(&limited(mib), "app").len();
+    for mib in [512, 64, 128] {
+        assert_eq!(admitted(Some(mib)), at_start(mib));
+    }
+    assert!(admitted(None) > at_start(2_048));
+}
+
+#[test]
+fn nothing_is_lent_while_connections_hold_the_whole_budget() {
+    let memory = limited(256);
+    let all = connect_all(&memory, "app");
+    memory.balance(Instant::now(), 30 * MIB, 0);
+    assert!(all[0].borrow_for_socket(MIB / 4).is_none());
+}
+
+#[tokio::test]
+async fn stalled_clients_give_way_when_the_process_nears_its_limit() {
+    for (process_mib, stall_ms, gives_way) in [
+        (220, 60_000, false),
+        (230, 1_000, false),
+        (230, 5_000, true),
+        (245, 1_000, true),
+    ] {
+        let memory = limited(256);
+        let [blocked, reading] = [(); 2].map(|()| connect(&memory, "app").unwrap());
+        let events = memory.pool(MemoryUse::WatchEvents);
+        let (held, transfer) = (events.take(Caller::unique(), MIB).await, Arc::default());
+        held.depends_on(&transfer);
+        let unread = InTransit::new(transfer, held);
+        blocked.set_blocked(true);
+        let now = Instant::now() + Duration::from_millis(stall_ms);
+        memory.balance(now, 180 * MIB, process_mib * MIB);
+        let ended = [blocked.evicted().is_cancelled(), unread.finish().is_none()];
+        assert_eq!(ended, [gives_way; 2], "{process_mib} MiB, {stall_ms} ms");
+        assert!(!reading.evicted().is_cancelled());
+    }
+}
+
+#[test]
+fn few_connections_stay_while_uncounted_memory_keeps_the_process_at_its_limit() {
+    let mut budget = Budget::new(Some(128 * MIB), 0).unwrap();
+    let mut kept_after = |stored_mib: u64, process_mib: u64, seconds| {
+        let usage = Usage {
+            stored: stored_mib * MIB,
+            clients: 0,
+            process: process_mib * MIB,
+        };
+        budget.observe(usage, Duration::from_secs(seconds));
+        budget.kept_max()
+    };
+    assert_eq!(kept_after(50, 115, 60), 6 * MIB);
+    assert_eq!(kept_after(50, 122, 60), 6 * MIB, "it may be a peak");
+    assert_eq!(kept_after(50, 122, 1), MIB / 2);
+    assert_eq!(kept_after(100, 122, 1), 6 * MIB, "the keys take it");
 }

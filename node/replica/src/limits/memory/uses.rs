@@ -39,6 +39,8 @@ pub enum MemoryUse {
     AdminRequests,
     /// Unread pages of the ledger.
     LedgerPages,
+    /// The unsent data of connections that send much.
+    SendBuffers,
 }
 
 pub(super) struct Rules {
@@ -51,7 +53,7 @@ pub(super) struct Rules {
 
 impl MemoryUse {
     /// In the order of their declaration.
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::Answers,
         Self::UnreadAnswers,
         Self::WatchEvents,
@@ -63,6 +65,7 @@ impl MemoryUse {
         Self::PeerRequests,
         Self::AdminRequests,
         Self::LedgerPages,
+        Self::SendBuffers,
     ];
 
     /// Answers and events can wait, so together they leave room for the uses that would be refused.
@@ -80,6 +83,8 @@ impl MemoryUse {
             Self::PeerRequests => ("peer_requests", 1, Sixteenths(1), 1),
             Self::AdminRequests => ("admin_requests", 1, Sixteenths(1), 1),
             Self::LedgerPages => ("ledger_pages", 1, Sixteenths(1), 1),
+            // A connection that gets nothing sends in smaller pieces, so it needs no reserve.
+            Self::SendBuffers => ("send_buffers", 1, Sixteenths(2), 0),
         };
         Rules {
             name,

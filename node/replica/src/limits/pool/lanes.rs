@@ -164,6 +164,11 @@ impl Lanes {
             && self.may_borrow(holder, amount)
     }
 
+    /// Returns by how much the common lane holds more than it may, as after it has shrunk.
+    pub(super) fn overdraft(&self) -> u64 {
+        self.used_of(COMMON).saturating_sub(self.available())
+    }
+
     fn is_below_ceiling(&self, usage: usize, amount: u64) -> bool {
         self.used[usage][COMMON] + amount <= self.ceiling(usage)
     }
@@ -181,9 +186,13 @@ impl Lanes {
         largest.map(|(holder, _)| *holder)
     }
 
-    /// Returns the connections that must close for the lasting uses to borrow at most `amount`. The user who has
-    /// borrowed most loses a connection each time: the largest, or else the newest.
-    pub(super) fn connections_beyond(&self, amount: u64) -> Vec<Caller> {
+    /// Returns the connections that must close for the lasting uses to borrow at most `amount`. After those that
+    /// go first, the user who has borrowed most loses a connection each time: the largest, or else the newest.
+    pub(super) fn connections_beyond(
+        &self,
+        amount: u64,
+        goes_first: &dyn Fn(Caller) -> bool,
+    ) -> Vec<Caller> {
         let mut excess = self.lasting().saturating_sub(amount);
         if excess == 0 {
             return Vec::new();
@@ -211,7 +220,9 @@ impl Lanes {
             *sum += *held;
             *sum_of_user = *sum;
         }
-        ranked.sort_unstable_by_key(|&(_, it, _, sum_of_user)| Reverse((sum_of_user, it)));
+        ranked.sort_by_cached_key(|&(_, it, _, sum_of_user)| {
+            Reverse((goes_first(it), sum_of_user, it))
+        });
         let closed = ranked.into_iter().map_while(|(held, connection, ..)| {
             let is_needed = excess > 0;
             excess = excess.saturating_sub(held);

@@ -121,6 +121,24 @@ async fn the_stalled_holder_is_dropped_and_not_the_waiter() {
 }
 
 #[tokio::test]
+async fn stalled_holders_also_free_what_a_shrunk_pool_lacks() {
+    let pool = Arc::new(Pool::in_turns("test", 1_000, &Metrics::new()));
+    let stall = |caller| in_transit(pool.try_take(caller, 100).unwrap());
+    let (stalled, other) = (callers::<10>().map(stall), Caller::unique());
+    pool.resource.resize(Sizes {
+        common: 500,
+        uses: vec![(Ceiling::Sixteenths(16), 0)],
+        ..Sizes::default()
+    });
+    let mut waiting = pin!(pool.take(Caller::unique(), 100));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    pool.drop_stalled(Instant::now() + STALL_BESIDE_OTHERS_MAX, Some((other, 100)));
+    let served = (waiting.now_or_never(), pool.try_take(other, 100));
+    assert!(served.0.is_some() && served.1.is_some());
+    assert_eq!(stalled.iter().filter(|it| is_alive(it)).count(), 3);
+}
+
+#[tokio::test]
 async fn a_caller_beyond_its_share_displaces_only_itself() {
     let (pool, [greedy, slow]) = (shared(), callers());
     let slow = in_transit(pool.take(slow, 300).await);

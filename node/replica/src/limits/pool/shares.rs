@@ -101,13 +101,18 @@ impl<W> Shares<W> {
         served
     }
 
-    /// Returns the next requests that only others keep from being granted, and whether other uses do.
-    /// `wanted` is a further request.
+    /// Returns the next requests that only others keep from being granted, what must be freed for each, and whether
+    /// other uses can free it. The first also needs the overdraft. `wanted` is a further request.
     pub(super) fn lacking_room(&self, wanted: Option<(Holder, u64)>) -> Vec<(Holder, u64, bool)> {
         let next = self.turns.iter().map(|key| self.first_of(*key));
-        next.chain(wanted.map(|(holder, amount)| self.counted(holder, amount)))
+        let mut overdraft = self.lanes.overdraft();
+        let wanted = wanted.map(|(holder, amount)| self.counted(holder, amount));
+        (wanted.into_iter().chain(next))
             .filter(|&(holder, amount)| self.lanes.is_entitled(holder, amount))
-            .map(|(it, amount)| (it, amount, self.lanes.is_kept_out_by_other_uses(it, amount)))
+            .map(|(it, amount)| {
+                let is_for_any_use = self.lanes.is_kept_out_by_other_uses(it, amount);
+                (it, amount + std::mem::take(&mut overdraft), is_for_any_use)
+            })
             .collect()
     }
 

@@ -69,6 +69,10 @@ impl DriverTask {
             Input::OldEntriesRead(OldEntriesRead { to, entries }) => {
                 DriverInput::OldEntries(to, entries)
             }
+            Input::LimitMemory(window_bytes) => {
+                self.driver.limit_memory(window_bytes);
+                return None;
+            }
             Input::Transfer {
                 to,
                 is_chosen,

@@ -32,6 +32,8 @@ pub(crate) enum Input {
     Reserve(ReserveEvent),
     /// From the thread that reads old entries.
     OldEntriesRead(OldEntriesRead),
+    /// The memory limit has changed; see [`raftery_driver::Driver::limit_memory`].
+    LimitMemory(usize),
     /// Transfer leadership.
     Transfer {
         /// The member that is to become leader.

@@ -6,36 +6,58 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// Dropping it removes the group. Its processes must have ended by then.
-pub(super) struct ControlGroup(PathBuf);
+pub(crate) struct ControlGroup(PathBuf);
 
 impl ControlGroup {
-    pub(super) fn limited(name: &str, bytes: u64) -> Result<Self> {
-        let (parent, limit, swap) = find_parent()?;
+    pub(crate) fn limited(name: &str, bytes: u64) -> Result<Self> {
+        let (parent, swap) = find_parent()?;
         let path = parent.join(format!("raftery-test-{}-{name}", std::process::id()));
         fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
         let group = Self(path);
-        fs::write(group.0.join(limit), bytes.to_string())?;
+        group.set_limit(bytes)?;
         if group.0.join(swap).exists() {
             fs::write(group.0.join(swap), "0")?;
         }
         Ok(group)
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn set_limit(&self, bytes: u64) -> Result<()> {
+        let file = if self.is_v1() {
+            "memory.limit_in_bytes"
+        } else {
+            "memory.max"
+        };
+        fs::write(self.0.join(file), bytes.to_string())
+            .with_context(|| format!("cannot set {file} to {bytes}"))
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
         &self.0
     }
 
     /// Returns the anonymous memory and the kernel's memory, without the page cache.
-    pub(super) fn used_bytes(&self) -> Result<u64> {
-        if self.is_v1() {
-            Ok(self.number("memory.stat", "rss ")?
-                + self.number("memory.kmem.usage_in_bytes", "")?)
+    pub(crate) fn used_bytes(&self) -> Result<u64> {
+        let kernel = if self.is_v1() {
+            self.number("memory.kmem.usage_in_bytes", "")?
         } else {
-            Ok(self.number("memory.stat", "anon ")? + self.number("memory.stat", "slab ")?)
-        }
+            self.number("memory.stat", "slab ")?
+        };
+        Ok(self.anonymous_bytes()? + kernel)
     }
 
-    pub(super) fn oom_kills(&self) -> Result<u64> {
+    pub(crate) fn anonymous_bytes(&self) -> Result<u64> {
+        self.number("memory.stat", if self.is_v1() { "rss " } else { "anon " })
+    }
+
+    /// Returns `None` in cgroup v1, whose limit doesn't cover socket buffers.
+    pub(crate) fn socket_bytes(&self) -> Result<Option<u64>> {
+        if self.is_v1() {
+            return Ok(None);
+        }
+        self.number("memory.stat", "sock ").map(Some)
+    }
+
+    pub(crate) fn oom_kills(&self) -> Result<u64> {
         let file = if self.is_v1() {
             "memory.oom_control"
         } else {
@@ -57,8 +79,8 @@ impl ControlGroup {
     }
 }
 
-/// Returns the nearest group of this process whose children can have a limit, and the files for memory and swap.
-fn find_parent() -> Result<(PathBuf, &'static str, &'static str)> {
+/// Returns the nearest group of this process whose children can have a limit, and the file that limits swap.
+fn find_parent() -> Result<(PathBuf, &'static str)> {
     let groups = fs::read_to_string("/proc/self/cgroup")?;
     let own = |mount: &str, marker: &str| {
         let (_, group) = groups.lines().find_map(|line| line.split_once(marker))?;
@@ -68,7 +90,7 @@ fn find_parent() -> Result<(PathBuf, &'static str, &'static str)> {
         // A container sees its own group as the root.
         let parent = own.ancestors().find(|group| group.exists());
         let parent = parent.context("cgroup v1 isn't mounted")?;
-        return Ok((parent.into(), "memory.limit_in_bytes", "memory.swappiness"));
+        return Ok((parent.into(), "memory.swappiness"));
     }
     let own = own("/sys/fs/cgroup", "0::/").context("this process has no control group")?;
     let limits_children = |group: &&Path| {
@@ -77,7 +99,7 @@ fn find_parent() -> Result<(PathBuf, &'static str, &'static str)> {
     };
     let parent = own.ancestors().find(limits_children);
     let parent = parent.context("no control group passes on the controller for memory")?;
-    Ok((parent.into(), "memory.max", "memory.swap.max"))
+    Ok((parent.into(), "memory.swap.max"))
 }
 
 impl Drop for ControlGroup {

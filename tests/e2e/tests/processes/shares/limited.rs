@@ -1,12 +1,16 @@
 //! A cluster whose members each run in a control group with a memory limit.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::environment::is_soak;
+use raftery_e2e::wait;
 
+use super::TIMEOUT;
 use super::control_group::ControlGroup;
+use super::raw_client::client_address;
 
 const SHORT_FORM_LIMIT_MIB: u64 = 128;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -15,7 +19,26 @@ pub(super) struct LimitedCluster {
     pub(super) cluster: Cluster,
     /// One for each member. They are dropped after the cluster.
     pub(super) groups: Vec<ControlGroup>,
+    /// The limit that was set last.
     pub(super) limit_mib: u64,
+}
+
+/// What one member holds, apart from the page cache.
+#[derive(Clone, Default)]
+pub(super) struct Usage {
+    pub(super) anonymous_bytes: u64,
+    /// The kernel's charge in cgroup v2. In v1, the data in the sockets of the client port.
+    pub(super) socket_bytes: u64,
+    /// The unsent bytes of each open connection, by the client's port.
+    pub(super) connections: HashMap<u16, u64>,
+    /// Unsent data in client sockets that are no longer open.
+    pub(super) abandoned_bytes: u64,
+}
+
+impl Usage {
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.anonymous_bytes + self.socket_bytes
+    }
 }
 
 /// Returns this limit in the long form of a test, and a small one in its short form.
@@ -45,6 +68,52 @@ impl LimitedCluster {
         }
         limited.cluster.start().await?;
         Ok(limited)
+    }
+
+    /// Changes the limit of a running member. Like a kubelet, it waits until the member uses less than that.
+    pub(super) async fn resize(&mut self, index: usize, limit_mib: u64) -> Result<()> {
+        wait::until("the memory limit is changed", TIMEOUT, async || {
+            let used_mib = self.usage(index)?.total_bytes() >> 20;
+            ensure!(
+                used_mib < limit_mib,
+                "{used_mib} of {limit_mib} MiB are used"
+            );
+            self.groups[index].set_limit(limit_mib << 20)
+        })
+        .await?;
+        self.limit_mib = limit_mib;
+        Ok(())
+    }
+
+    pub(super) fn usage(&self, index: usize) -> Result<Usage> {
+        const ESTABLISHED: &str = "01";
+        const LISTENING: &str = "0A";
+        let port = client_address(&self.cluster.nodes[index])?.port();
+        let local = format!("{:08X}:{port:04X}", u32::from_ne_bytes([127, 0, 0, 1]));
+        let table = std::fs::read_to_string("/proc/net/tcp")?;
+        let (mut usage, mut seen) = (Usage::default(), HashSet::new());
+        let rows = table.lines().filter_map(|line| line.split_once(':'));
+        for row in rows.filter_map(|(_, row)| row.trim_start().strip_prefix(&local)) {
+            // The columns have fixed widths: " REMOTEIP:PORT ST TX_QUEUE:RX_QUEUE".
+            let (remote, state) = (&row[1..14], &row[15..17]);
+            // The kernel may repeat a row if the table changes while it is read.
+            if state == LISTENING || !seen.insert(remote) {
+                continue;
+            }
+            let unsent = u64::from_str_radix(&row[18..26], 16)?;
+            usage.socket_bytes += unsent + u64::from_str_radix(&row[27..35], 16)?;
+            if state == ESTABLISHED {
+                let port = u16::from_str_radix(&remote[9..], 16)?;
+                usage.connections.insert(port, unsent);
+            } else {
+                // The FIN counts as one byte.
+                usage.abandoned_bytes += unsent.saturating_sub(1);
+            }
+        }
+        let group = &self.groups[index];
+        usage.anonymous_bytes = group.anonymous_bytes()?;
+        usage.socket_bytes = group.socket_bytes()?.unwrap_or(usage.socket_bytes);
+        Ok(usage)
     }
 
     /// Fails if a member has exited, unless the test has stopped it.

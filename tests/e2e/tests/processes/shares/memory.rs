@@ -128,7 +128,7 @@ async fn exceed_each_limit(node: &Node) -> Result<()> {
     let pool = refused.metadata().get("raftery-pool");
     ensure!(pool.is_some_and(|pool| pool == "requests"), "{refused:?}");
 
-    fill(node, "revision/", 24, 1 << 20).await?;
+    fill(node, "revision/", 64, 1 << 20).await?;
     let options = WatchOptions::new().with_prefix().with_prev_key();
     let options = options.with_start_revision(delete(node, "revision/").await?);
     let mut watch = node
