@@ -76,6 +76,7 @@ archive() {
   mkdir -p "$top"/{bin,completions,systemd}
   cp "$out"/{raftery-node,raftery} "$top/bin/"
   ln -s raftery "$top/bin/kubectl-raftery"
+  ln -s raftery "$top/bin/kubectl_complete-raftery"
   "$out/raftery" completion bash > "$top/completions/raftery.bash"
   "$out/raftery" completion fish > "$top/completions/raftery.fish"
   "$out/raftery" completion zsh > "$top/completions/_raftery"

@@ -32,7 +32,7 @@ Each flag is described once, and the line "Shared" links to those that a command
 GROUPS = {
     "Request flags": ("raftery get", "--endpoint --cluster --dial-timeout --command-timeout --output --hex"),
     "Kubernetes flags": ("raftery get", "--namespace --context --kubeconfig"),
-    "TLS flags": ("raftery get", "--cacert --cert --key"),
+    "TLS flags": ("raftery get", "--cacert --cert --key --insecure-skip-tls-verify --insecure-transport"),
     "Login flags": ("raftery get", "--user --password"),
     "Rollout flags": ("raftery upgrade", "--selector --all --all-namespaces --max-concurrent --timeout --dry-run"),
 }
@@ -108,9 +108,10 @@ def sections(text: str) -> Iterator[Section]:
 
 def read_help(programs: Path, words: list[str]) -> Iterator[tuple[str, list[Section]]]:
     """Yields the name and the help of a command, followed by those of its subcommands."""
-    # clap prints the values of environment variables, and adapts its output to a terminal.
+    # The help shows the values of environment variables, and is wrapped at $COLUMNS.
     command = [str(programs / words[0]), *words[1:], "--help"]
-    found = list(sections(subprocess.check_output(command, env={}, stdin=subprocess.DEVNULL, encoding="utf-8")))
+    text = subprocess.check_output(command, env={"COLUMNS": "10000"}, stdin=subprocess.DEVNULL, encoding="utf-8")
+    found = list(sections(text))
     yield " ".join(words), found
     for section in found:
         if section.lists_commands:

@@ -154,7 +154,13 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
     let target = Target::look(plan)
         .await?
         .filter(|it| it.state().phase() != Phase::Open);
+    let answering = Silence::unwatched(&plan.source).answering().await;
     let Some(target) = target else {
+        ensure!(
+            answering.is_empty(),
+            "the target serves clients already, but {} also accepts connections. If that is the old etcd, stop it",
+            answering.join(", ")
+        );
         place.note("The target serves clients already");
         return Ok(Moved::default());
     };
@@ -163,7 +169,6 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
         seal.phase() == Phase::Sealed,
         "the target isn't sealed, so it may lack writes. Start etcd, and repeat the migration with --switch"
     );
-    let answering = Silence::unwatched(&plan.source).answering().await;
     ensure!(
         answering.is_empty(),
         "{} still accepts connections. Stop it, or repeat the migration with --switch",

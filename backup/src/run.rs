@@ -31,13 +31,14 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use raftery_status::BackupPhase;
 use tokio::time::{sleep, timeout};
 
 use self::following::follow;
 use self::keeper::Keeper;
 use self::last_write::prove_last_write;
 pub use self::monitor::Monitor;
-use self::monitor::{Phase, Task};
+use self::monitor::Task;
 pub use self::order::Order;
 use self::proofs::prove_restore;
 use self::recording::{Job, Recording, random};
@@ -131,7 +132,7 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
             recording = start => recording?,
             () = &mut stop => return Ok(()),
         };
-        monitor.set_phase(Phase::Following);
+        monitor.set_phase(BackupPhase::Following);
         let end = tokio::select! {
             end = record(&recording, stop.as_mut()) => end?,
             never = lookout::run(&recording) => match never {},
@@ -200,7 +201,7 @@ pub async fn restore_own_until_done(
     may_start_empty: bool,
     monitor: &Monitor,
 ) -> Outcome {
-    monitor.set_phase(Phase::Restoring);
+    monitor.set_phase(BackupPhase::Restoring);
     let mut pause = RETRY_AFTER;
     loop {
         let attempt = async {

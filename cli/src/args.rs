@@ -4,10 +4,12 @@ mod amounts;
 mod backup;
 mod client;
 mod cluster;
+mod complete;
 mod console;
 mod fleet;
-mod groups;
+mod guesses;
 mod habits;
+mod help;
 mod history;
 mod in_place;
 mod incident;
@@ -16,43 +18,47 @@ mod kv;
 mod ledger;
 mod login;
 mod member;
+mod mongodb;
 mod moving;
 mod node;
 mod quota;
 mod rewind;
+mod shared;
 mod status;
 mod subject;
 mod time;
 mod transfer;
 mod values;
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
 use std::path::Path;
 
-use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 pub(crate) use self::backup::{
-    BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, OwnerArgs, RestoreArgs,
-    RunArgs, VerifyArgs, WaitArgs,
+    BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, LocationArgs, OwnerArgs,
+    RestoreArgs, RunArgs, VerifyArgs, WaitArgs,
 };
 pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
-pub(crate) use self::cluster::{ClusterCommand, EnvArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::cluster::{ClusterCommand, EnvArgs, MemberArgs, RecoverArgs, ReportArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
 pub(crate) use self::history::{HistoryArgs, SourceArgs};
 pub(crate) use self::in_place::InPlaceArgs;
 pub(crate) use self::incident::IncidentArgs;
-pub(crate) use self::kube::KubeArgs;
+pub(crate) use self::kube::{ClusterArgs, KubeArgs};
 pub(crate) use self::kv::{
     CompactArgs, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy, WatchArgs,
 };
 pub(crate) use self::ledger::{
-    Format, LedgerArchiveArgs, LedgerArgs, LedgerCommand, LedgerTailArgs, LedgerTarget, Table,
+    Format, LedgerArgs, LedgerCommand, LedgerExportArgs, LedgerTailArgs, LedgerTarget,
+    LedgerWhyArgs, Table,
 };
 pub(crate) use self::login::LoginArgs;
 pub(crate) use self::member::MemberCommand;
+pub(crate) use self::mongodb::MongodbArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::quota::{QuotaCommand, QuotaSetArgs};
@@ -62,43 +68,19 @@ pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::transfer::{
     ImportArgs, SnapshotCommand, SnapshotSaveArgs, SnapshotStatusArgs, TargetArgs,
 };
-pub(crate) use self::values::{JsonArgs, Output};
+pub(crate) use self::values::Output;
 
 const HELP_EXAMPLES: &str = "\
 Examples:
-  raftery playground              starts three local members with faults to try
-  raftery put greeting hello      writes a key to $ETCDCTL_ENDPOINTS, or to 127.0.0.1:2379
-  raftery get greeting --cluster demo
-                                  reads a key from the RaftCluster demo
-  raftery console demo            serves the web console
-  raftery status                  shows the members, any problems and the next step
-  raftery status -A               shows one line for each RaftCluster
-  raftery status 127.0.0.1:2379   shows a cluster without Kubernetes
-  raftery report --since 2h       collects an incident report
-  raftery plan demo -n shop       shows the operator's next step
-  raftery replace demo-1          replaces the member demo-1 and deletes its volume
-  raftery upgrade -A --to 0.12.0  upgrades all RaftClusters, three at a time
-  raftery restore demo --time '10m ago'
-                                  performs a point-in-time recovery
-  raftery snapshot save demo db   saves a snapshot in etcd's format to the file db
-  raftery backup list s3://b/demo
-                                  shows the recovery window of a backup
-  raftery env demo                prints the endpoint and certificates for etcdctl
-  raftery ledger why demo-2       explains the score of demo-2
+  raftery playground
+  raftery put greeting hello --endpoint 127.0.0.1:2379
+  raftery status --cluster demo -n shop
+  raftery rewind --prefix /shop/ --time '10m ago' --cluster demo
 
-To use raftery as a kubectl plugin, put a link to it named kubectl-raftery on the PATH.";
+Use `raftery COMMAND -h` for a summary of a command, and --help for all flags.";
 
-/// For people who come from etcd's `snapshot restore`, or guess at the command.
-const RESTORE_HINT: &str = "\
-These commands restore data:
-
-  raftery restore NAME                 restores a RaftCluster in place from its own backup
-  raftery backup restore [NAME] URL    restores a continuous backup into a new cluster
-  raftery import [NAME] FILE           imports a snapshot or etcd's data directory into a new cluster
-";
-
-/// The commands of etcdctl that `raftery` does not have.
-const ETCDCTL_COMMANDS: &str = "alarm auth defrag elect endpoint lease lock role txn user";
+/// The subcommands of `member` that are implemented as a [`ClusterCommand`], beside their hidden former names.
+const MOVED_TO_MEMBER: [&str; 3] = ["health", "replace", "transfer"];
 
 /// Reads and writes keys, and inspects and operates Raftery clusters.
 #[derive(Debug, Parser)]
@@ -111,73 +93,71 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of this process, or exits. Usage and examples begin with `program`.
     pub(crate) fn parse_as(program: &str) -> Self {
+        let words = Vec::from_iter(std::env::args_os());
+        if let [path, rest @ ..] = &words[..]
+            && Path::new(path).ends_with("kubectl_complete-raftery")
+        {
+            let rest = Vec::from_iter(rest.iter().map(|it| it.to_string_lossy().into_owned()));
+            let _ = write!(
+                io::stdout(),
+                "{}",
+                complete::candidates(Self::command_as(program), &rest)
+            );
+            std::process::exit(0);
+        }
+        let (cli, warnings) =
+            Self::try_parse_as(program, words).unwrap_or_else(|it| help::exit(&it));
+        for warning in warnings {
+            let _ = writeln!(io::stderr(), "{program}: warning: {warning}");
+        }
+        cli
+    }
+
+    /// Also returns the warnings about the flags.
+    fn try_parse_as(
+        program: &str,
+        words: Vec<OsString>,
+    ) -> Result<(Self, Vec<String>), clap::Error> {
         let command = Self::command_as(program);
-        let words = habits::normalize(&command, std::env::args_os().collect());
+        let words = habits::normalize(&command, words);
         let matches = command.try_get_matches_from(words);
-        let matches = matches.unwrap_or_else(|error| with_hint(error, program).exit());
-        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+        let matches = matches.map_err(|error| guesses::with_hint(error, program))?;
+        let is_moved = |name: &str| MOVED_TO_MEMBER.contains(&name);
+        let member = matches.subcommand_matches("member");
+        let moved = member.filter(|it| it.subcommand_name().is_some_and(is_moved));
+        let cli = Self::from_arg_matches(moved.unwrap_or(&matches))?;
+        Ok((cli, shared::warnings(&matches)))
     }
 
     /// Returns the completion script for a shell.
     pub(crate) fn completion(shell: Shell) -> Vec<u8> {
         let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Self::command(), "raftery", &mut script);
+        let mut command = Self::command_as("raftery");
+        clap_complete::generate(shell, &mut command, "raftery", &mut script);
         script
     }
 
     fn command_as(program: &str) -> clap::Command {
-        groups::group_commands(rename_examples(Self::command(), program)).bin_name(program)
+        let root = Self::command();
+        let moved = MOVED_TO_MEMBER.map(|name| root.find_subcommand(name).cloned());
+        let show = |it: clap::Command| it.hide(false).alias(None).display_order(100);
+        let root = root.mut_subcommand("member", |it| {
+            it.subcommands(moved.into_iter().flatten().map(show))
+        });
+        help::arrange(shared::add_flags(root), program)
     }
 }
 
-/// Returns what the user typed to run the executable at this path.
-pub(crate) fn program_name(path: &OsStr) -> &'static str {
+/// Returns what the user typed to run this process.
+pub(crate) fn program() -> &'static str {
+    program_name(&std::env::args_os().next().unwrap_or_default())
+}
+
+fn program_name(path: &OsStr) -> &'static str {
     match Path::new(path).file_stem() {
         Some(name) if name == "kubectl-raftery" => "kubectl raftery",
         _ => "raftery",
     }
-}
-
-fn with_hint(error: clap::Error, program: &str) -> clap::Error {
-    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let name = context(ContextKind::InvalidSubcommand);
-    let name = match name == "update" && context(ContextKind::Usage).contains("raftery member") {
-        true => "member update".to_owned(),
-        false => name,
-    };
-    if name == "member update" || ETCDCTL_COMMANDS.split(' ').any(|it| it == name) {
-        let message = format!(
-            "unrecognized subcommand '{name}'. Use `etcdctl {name}`, which works with Raftery, or see \
-             `{program} --help`.\n"
-        );
-        return clap::Error::raw(error.kind(), message);
-    }
-    let cause = match error.kind() {
-        ErrorKind::InvalidSubcommand if name == "restore" => "unrecognized subcommand 'restore'",
-        ErrorKind::MissingRequiredArgument
-            if context(ContextKind::Usage).contains("raftery restore") =>
-        {
-            "the name of the RaftCluster is missing"
-        }
-        ErrorKind::MissingRequiredArgument
-            if context(ContextKind::Usage).contains("raftery recover") =>
-        {
-            let message = "the name of the RaftCluster is missing. For a cluster that has no operator, follow \
-                           \"Recover without Kubernetes\" in the manual: docs/guides/recover.md#recover-without-kubernetes\n";
-            return clap::Error::raw(error.kind(), message);
-        }
-        _ => return error,
-    };
-    let hint = RESTORE_HINT.replace("raftery", program);
-    clap::Error::raw(error.kind(), format!("{cause}. {hint}"))
-}
-
-fn rename_examples(mut command: clap::Command, program: &str) -> clap::Command {
-    if let Some(help) = command.get_after_help().map(ToString::to_string) {
-        let help = help.replace("$(raftery ", &format!("$({program} "));
-        command = command.after_help(help.replace("\n  raftery ", &format!("\n  {program} ")));
-    }
-    command.mut_subcommands(|command| rename_examples(command, program))
 }
 
 #[derive(Debug, Subcommand)]
@@ -186,10 +166,9 @@ pub(crate) enum Command {
     Cluster(ClusterCommand),
     #[command(flatten)]
     Kv(Box<KvCommand>),
-    /// Lists, adds and removes the members of a cluster.
+    /// Lists, adds, removes and replaces members, and moves leadership.
     ///
-    /// The operator manages the membership of a RaftCluster, so only `list` works there. Change
-    /// spec.replicas, or use `raftery replace`.
+    /// The operator manages the membership of a RaftCluster. Change spec.replicas there, or use `replace`.
     #[command(
         subcommand,
         after_help = "\
@@ -214,9 +193,9 @@ Examples:
     Quota(Box<QuotaCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
-    /// Recovers a RaftCluster from quorum loss, using one surviving member. This can lose writes.
+    /// Recovers a RaftCluster from quorum loss. This can lose writes.
     ///
-    /// The command shows the surviving members and the data that may be lost, and asks you to type
+    /// The cluster continues from one member. The command shows the surviving members and the data that may be lost, and asks you to type
     /// the name of the cluster. It then sets the annotation raftery.dev/recover and waits until the
     /// cluster serves clients. The operator erases the volumes of the other members. If those
     /// members can come back, wait for them instead. A cluster that has a quorum can be recovered
@@ -226,7 +205,7 @@ Examples:
   raftery recover demo -n shop
   raftery recover demo --yes      skips the confirmation prompt")]
     Recover(RecoverArgs),
-    /// Imports a snapshot, or the data directory of a stopped etcd, into a new cluster.
+    /// Imports a snapshot or a stopped etcd's data into a new cluster.
     ///
     /// The cluster must be waiting for an import. Create the RaftCluster with
     /// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. Keys keep their
@@ -258,8 +237,7 @@ Examples:
     Rewind(Box<RewindArgs>),
     #[command(visible_alias = "migrate")]
     Move(Box<MoveArgs>),
-    /// Saves the client certificates of a RaftCluster, and prints the environment variables for
-    /// etcdctl.
+    /// Prints etcdctl's environment variables for a RaftCluster.
     ///
     /// The command copies ca.crt, tls.crt and tls.key from the Secret CLUSTER-client into files
     /// that only you can read. Without --user, these files give full access to the data. The copies
@@ -276,15 +254,14 @@ Examples:
 The endpoint is reachable only inside Kubernetes. From outside, forward the port after the eval
 (use http:// with clientAccess: Plaintext):
   kubectl port-forward service/demo-client 2379 &
-  export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
-
-To save the files for another application:
-  raftery env demo -n shop --dir certs")]
+  export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379")]
     Env(EnvArgs),
-    /// Shows the ledger, which records the rewards and penalties behind the members' scores.
+    /// Shows the rewards and penalties behind the members' scores.
     #[command(after_help = ledger::EXAMPLES)]
     Ledger(LedgerArgs),
-    /// Prints a shell completion script for `raftery`.
+    /// Prints a shell completion script.
+    ///
+    /// For `kubectl raftery`, put a link to this binary named kubectl_complete-raftery on the PATH instead.
     #[command(after_help = "\
 Examples:
   raftery completion bash > ~/.local/share/bash-completion/completions/raftery
@@ -299,16 +276,185 @@ Examples:
 mod tests {
     use super::*;
 
+    fn parse<'a>(
+        words: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(Cli, Vec<String>), clap::Error> {
+        let words = ["raftery"].into_iter().chain(words);
+        Cli::try_parse_as("raftery", words.map(OsString::from).collect())
+    }
+
+    fn meaning(line: &str) -> String {
+        format!("{:?}", parse(line.split(' ')).expect(line).0)
+    }
+
+    /// Returns the root and all commands below it, each with the words that name it.
+    fn all_commands(root: &clap::Command) -> Vec<(Vec<&str>, &clap::Command)> {
+        let (mut all, mut pending) = (Vec::new(), vec![(Vec::new(), root)]);
+        while let Some((path, command)) = pending.pop() {
+            for below in command.get_subcommands() {
+                pending.push(([&path[..], &[below.get_name()]].concat(), below));
+            }
+            all.push((path, command));
+        }
+        all
+    }
+
+    #[test]
+    fn each_spelling_means_the_same() {
+        for (line, same) in [
+            ("status --cluster demo", "status demo"),
+            ("members --cluster raft/demo", "member health demo"),
+            ("health demo", "member health demo"),
+            (
+                "replace a --cluster demo",
+                "member replace --cluster demo a",
+            ),
+            ("transfer a", "member transfer a"),
+            ("scores --cluster demo", "ledger scores demo"),
+            ("ledger why a --cluster demo", "ledger why demo a"),
+            (
+                "snapshot save x.db --cluster demo",
+                "snapshot save demo x.db",
+            ),
+            ("backup list --cluster demo", "backup list demo"),
+            ("backup wait --cluster demo", "backup wait demo"),
+            (
+                "backup choose --cluster demo --history 0001-00000000000000aa",
+                "backup choose demo --history 0001-00000000000000aa",
+            ),
+            (
+                "snapshot status x.db --cluster demo -n shop",
+                "snapshot status x.db",
+            ),
+            ("usage /a/ --cluster demo", "usage demo --prefix /a/"),
+            ("rewind /a/ --rev 5", "rewind --prefix /a/ --revision 5"),
+            (
+                "history /a/ --rev 5",
+                "history --prefix /a/ --from-revision 5",
+            ),
+            (
+                "restore --cluster demo --rev 5",
+                "restore demo --revision 5",
+            ),
+            ("get k --revision 5", "get k --rev 5"),
+            ("compact --revision 5", "compact 5"),
+            ("--keepalive-time 2s --debug get k", "get k"),
+            ("--dial-timeout=2s snapshot save x.db", "snapshot save x.db"),
+        ] {
+            assert_eq!(meaning(line), meaning(same));
+        }
+        assert!(meaning("member health").contains("Cluster(Members"));
+    }
+
+    #[test]
+    fn an_error_names_the_wrong_argument_or_the_right_command() {
+        for (line, expected) in [
+            ("--endpoints a --bogus get k", "argument '--bogus'"),
+            ("--endpoints a --bogus 1 get k", "argument '--bogus'"),
+            ("--endpoints a lease list", "`etcdctl lease`"),
+            ("--bogus --help", "unexpected argument '--bogus'"),
+            ("undo", "`raftery rewind`"),
+            ("delete k", "`raftery del`"),
+            ("member delete a", "`raftery member remove`"),
+            ("backup status", "`raftery backup list`"),
+            ("ledger intervals", "--table intervals`"),
+            ("snapshot save --cluster demo", "<NAME|FILE>"),
+            ("status a --cluster b", "'--cluster <NAME>': it conflicts"),
+            ("backup list ./b --cluster a", "with the first argument"),
+            ("compact 5 --rev 6", "'--revision <N>': it conflicts"),
+            ("history /a/ --since 5", "such as 2h"),
+            ("status --cluster a --cluster b", "this flag once"),
+            ("backup verify --cluster demo", "`raftery status NAME`"),
+            (
+                "backup delete ./b --all --yes --cluster demo",
+                "`raftery backup delete URL --history HISTORY`",
+            ),
+            (
+                "backup delete -n shop --cluster demo",
+                "`raftery status demo`",
+            ),
+            ("backup delete ./b --all -n shop", "--cluster"),
+            ("restart -A --cluster demo", "cannot be used with"),
+            ("ledger scores --mongodb-ca-file a", "'--mongodb-ca-file'"),
+        ] {
+            let error = parse(line.split(' ')).unwrap_err().to_string();
+            assert!(error.contains(expected), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn ignored_and_insecure_flags_cause_a_warning() {
+        for (line, expected) in [
+            ("get k --dial-timeout 1s", ""),
+            ("get k --cluster demo", ""),
+            ("playground --cluster demo", "--cluster has no effect"),
+            ("--cluster demo completion bash", "--cluster has no effect"),
+            (
+                "backup verify ./b --cluster demo",
+                "--cluster has no effect",
+            ),
+            (
+                "move --from a --to b --check --cluster demo",
+                "--cluster has no effect",
+            ),
+            ("get k --insecure-skip-tls-verify=false", ""),
+            (
+                "--keepalive-time=2s get k",
+                "--keepalive-time has no effect",
+            ),
+            ("ledger --insecure-skip-tls-verify scores", "not verified"),
+        ] {
+            let warnings = parse(line.split(' ')).expect(line).1.concat();
+            assert!(warnings.contains(expected), "{line}: {warnings}");
+            assert_eq!(warnings.is_empty(), expected.is_empty(), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_help_fits_into_80_columns() {
+        let mut root = Cli::command_as("raftery");
+        let help = root.clone().render_long_help().to_string();
+        assert!(help.lines().count() <= 60, "{help}");
+        root.build();
+        for (path, command) in all_commands(&root) {
+            let help = command.clone().render_long_help().to_string();
+            let wrapped = help::wrap(&help, 80);
+            let joined = wrapped.replace(" \\\n    --", " --");
+            assert!(help.split_whitespace().eq(joined.split_whitespace()));
+            for line in wrapped.lines() {
+                assert!(line.chars().count() <= 80, "{path:?}: {line}");
+            }
+        }
+    }
+
+    #[test]
+    fn kubectl_gets_commands_flags_and_values() {
+        for (line, expected) in [
+            ("ledger sc", "scores\n"),
+            ("mem", "member\n"),
+            ("-n shop status --clu", "--cluster\n"),
+            ("status -o j", "json\n"),
+            ("import ", ""),
+        ] {
+            let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+            assert_eq!(
+                complete::candidates(Cli::command_as("raftery"), &words),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn bash_completes_the_flags_of_members() {
+        let script = String::from_utf8(Cli::completion(Shell::Bash)).unwrap();
+        assert!(script.contains("raftery,members)"));
+    }
+
     #[test]
     fn every_example_is_a_valid_command() {
-        Cli::command().debug_assert();
-        let root = Cli::command();
-        let below = |name| root.find_subcommand(name).unwrap().get_subcommands();
-        let nested = below("snapshot")
-            .chain(below("backup"))
-            .chain(below("quota"))
-            .chain(below("member"));
-        let commands = root.get_subcommands().chain(nested).chain([&root]);
+        let root = Cli::command_as("raftery");
+        root.clone().debug_assert();
+        let commands = all_commands(&root).into_iter().map(|(_, command)| command);
         let helps: Vec<_> = commands
             .map(|command| command.get_after_help().unwrap().to_string())
             .collect();
@@ -321,8 +467,8 @@ mod tests {
                 0 => part.split_whitespace().collect(),
                 _ => vec![part],
             });
-            let words = words.take_while(|word| !["<", ">"].contains(word));
-            Cli::try_parse_from(std::iter::once("raftery").chain(words)).expect(line);
+            let words = words.take_while(|word| !["<", ">", "|"].contains(word));
+            parse(words).expect(line);
         }
     }
 
@@ -333,11 +479,14 @@ mod tests {
             ("./raftery", "raftery"),
         ] {
             let command = Cli::command_as(program_name(path.as_ref()));
-            let parsed = command.try_get_matches_from([path, "replace", "--help"]);
+            let parsed = command.try_get_matches_from([path, "member", "replace", "--help"]);
             let help = parsed.unwrap_err().to_string();
-            assert!(help.contains(&format!("Usage: {typed} replace")), "{help}");
             assert!(
-                help.contains(&format!("  {typed} replace demo-1")),
+                help.contains(&format!("Usage: {typed} member replace")),
+                "{help}"
+            );
+            assert!(
+                help.contains(&format!("  {typed} member replace demo-1")),
                 "{help}"
             );
         }
@@ -348,13 +497,14 @@ mod tests {
         let help = Cli::command_as("raftery").render_help().to_string();
         for command in Cli::command().get_subcommands() {
             let entry = format!("\n  {} ", command.get_name());
-            assert_eq!(help.matches(&entry).count(), 1, "{entry} in {help}");
+            let expected = usize::from(!command.is_hide_set());
+            assert_eq!(help.matches(&entry).count(), expected, "{entry} in {help}");
         }
     }
 
     #[test]
     fn all_commands_have_the_same_common_flags() {
-        let mut root = Cli::command();
+        let mut root = Cli::command_as("raftery");
         root.build();
         let mut pending = vec![("raftery".to_owned(), &root)];
         while let Some((path, command)) = pending.pop() {
@@ -376,7 +526,20 @@ mod tests {
                 "raftery backup restore" | "raftery ledger export" => "--format -w --write-out",
                 _ => "--format -w --write-out -o --output",
             };
-            for names in ["--endpoint --endpoints", "--yes -y", formats] {
+            assert_eq!(
+                flag("--kubeconfig").is_some(),
+                flag("--cluster").is_some(),
+                "{path}"
+            );
+            let is_help = path.contains(" help");
+            let is_group = command.has_subcommands();
+            assert!(flag("--cluster").is_some() || is_group || is_help, "{path}");
+            for names in [
+                "--endpoint --endpoints",
+                "--yes -y",
+                "--rev --revision",
+                formats,
+            ] {
                 let flags = Vec::from_iter(names.split(' ').map(flag));
                 assert!(flags.iter().all(|it| *it == flags[0]), "{path}: {names}");
             }
@@ -411,7 +574,7 @@ mod tests {
                 .ok()
                 .map(|it| match it.command {
                     Command::Ledger(LedgerArgs {
-                        command: LedgerCommand::Export { format, .. },
+                        command: LedgerCommand::Export(LedgerExportArgs { format, .. }),
                         ..
                     }) => format,
                     other => panic!("{other:?}"),

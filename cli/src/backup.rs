@@ -16,14 +16,14 @@ pub(crate) use self::shared::open;
 use crate::args::{BackupArgs, BackupCommand};
 
 /// Returns false if `verify` has found a problem.
-pub(crate) async fn run(args: BackupArgs, program: &'static str) -> Result<bool> {
+pub(crate) async fn run(args: BackupArgs) -> Result<bool> {
     let files = &args.files;
     match args.command {
-        BackupCommand::Run(args) => run::run(*args, files, program).await?,
+        BackupCommand::Run(args) => run::run(*args, files).await?,
         BackupCommand::List(args) => list::run(&args).await?,
         BackupCommand::Verify(args) => return verify::run(&args, files).await,
         BackupCommand::Wait(args) => wait::run(&args).await?,
-        BackupCommand::Restore(args) => restore::run(&args, files, program).await?,
+        BackupCommand::Restore(args) => restore::run(&args, files).await?,
         BackupCommand::Excerpt { url, query } => excerpt::run(&url, &query, files).await?,
         BackupCommand::Choose(args) => choose::run(&args).await?,
         BackupCommand::Delete(args) => delete::run(&args, files).await?,

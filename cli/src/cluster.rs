@@ -5,10 +5,9 @@ mod advice;
 mod api;
 mod backup;
 pub(crate) mod backup_pod;
-mod consent;
 mod credentials;
 mod diagnosis;
-mod document;
+pub(crate) mod document;
 pub(crate) mod env;
 mod evidence;
 pub(crate) mod findings;
@@ -49,7 +48,6 @@ use self::look::look;
 use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
-pub(crate) use self::resource::{ClusterVersion, Trial};
 use self::screen::Screen;
 use crate::args::{ClusterCommand, DirectArgs, Failure, KubeArgs, Output, ReportArgs};
 use crate::output;
@@ -67,32 +65,26 @@ pub(crate) struct Shown {
     pub(crate) failure: Option<Failure>,
 }
 
-pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<()> {
-    match command {
-        ClusterCommand::Restart(args) if args.fleet.has_selection() => {
-            let stamp = Stamp::new(args.since, Timestamp::now());
-            fleet::run(Change::Restart(stamp), &args.fleet, program).await
-        }
-        &ClusterCommand::RotateCa {
-            ref args,
-            to_the_end,
-        } if args.fleet.has_selection() => {
-            let stamp = Stamp::new(args.since, Timestamp::now());
-            fleet::run(Change::RotateCa { stamp, to_the_end }, &args.fleet, program).await
-        }
-        _ => run_once(command, program).await,
+pub(crate) async fn run(command: &ClusterCommand) -> Result<()> {
+    if let ClusterCommand::Restart(args) | ClusterCommand::RotateCa { args, .. } = command
+        && args.fleet.has_selection()
+    {
+        let stamp = Stamp::new(args.since, Timestamp::now());
+        let change = match *command {
+            ClusterCommand::RotateCa { to_the_end, .. } => Change::RotateCa { stamp, to_the_end },
+            _ => Change::Restart(stamp),
+        };
+        return fleet::run(change, &args.fleet).await;
     }
-}
-
-async fn run_once(command: &ClusterCommand, program: &'static str) -> Result<()> {
     let api = ClusterApi::connect(command.kube(), command.is_for_all_namespaces())?;
     for _ in 0..ATTEMPTS_MAX {
         let (namespace, evidence) = look(&api, |all| subjects(command, all)).await?;
-        let mut screen = Screen::new(program, command.kube());
-        if let Some(request) = evaluate(command, &namespace, &evidence, &mut screen)?
-            && !api.annotate(&request).await?
-        {
-            continue;
+        let mut screen = Screen::new(command.kube());
+        if let Some((key, value)) = evaluate(command, &namespace, &evidence, &mut screen)? {
+            let cluster = subjects(command, &namespace)?[0];
+            if !api.patch_annotation(cluster, key, Some(&value)).await? {
+                continue;
+            }
         }
         return Ok(io::stdout().write_all(screen.text().as_bytes())?);
     }
@@ -104,20 +96,16 @@ pub(crate) async fn status(
     command: &ClusterCommand,
     direct: &DirectArgs,
     user: Option<User>,
-    program: &'static str,
 ) -> Result<Shown> {
     let (kube, is_for_all) = (command.kube(), command.is_for_all_namespaces());
     let api = ClusterApi::connect(kube, is_for_all)?;
     let (namespace, mut evidence) = look(&api, |all| subjects(command, all)).await?;
     let clusters = subjects(command, &namespace)?;
     if let ([only], false) = (&clusters[..], is_for_all) {
-        evidence.diagnosis = Progress::during(async |progress| {
-            progress.wait("Querying the members");
-            diagnosis::diagnose(only, kube, direct, user, program).await
-        })
-        .await;
+        let diagnosis = diagnosis::diagnose(only, kube, direct, user);
+        evidence.diagnosis = Progress::waiting("Querying the members", diagnosis).await;
     }
-    let mut screen = Screen::new(program, kube);
+    let mut screen = Screen::new(kube);
     evaluate(command, &namespace, &evidence, &mut screen)?;
     let failure = |it: &&RaftCluster| diagnosis::failure(it, &Freshness::new(it, &evidence));
     Ok(Shown {
@@ -150,21 +138,20 @@ fn subjects<'a>(
         Restart(args) | RotateCa { args, .. } => {
             namespace.cluster(args.fleet.target.cluster.as_deref())?
         }
-        Replace { target, .. } | Transfer { target, .. } => namespace.member(&target.member)?.0,
+        Replace { target, .. } | Transfer { target, .. } => namespace.member(target)?.0,
     };
     Ok(vec![only])
 }
 
-/// Fills the screen. Returns the request that must be stored before the screen is shown.
-fn evaluate<'a>(
+/// Fills the screen. Returns the request that must be stored in the only subject before the screen is shown.
+fn evaluate(
     command: &ClusterCommand,
-    namespace: &'a Namespace,
+    namespace: &Namespace,
     evidence: &Evidence,
     screen: &mut Screen,
-) -> Result<Option<Request<'a>>> {
+) -> Result<Option<Request>> {
     let subjects = subjects(command, namespace)?.into_iter();
     let judged = Vec::from_iter(subjects.map(|c| (c, Freshness::new(c, evidence))));
-    let find = |name: &Option<String>| namespace.cluster(name.as_deref());
     let request = match command {
         ClusterCommand::Status { view: args, .. }
             if args.all_namespaces && !judged.is_empty() && args.output == Output::Table =>
@@ -180,17 +167,13 @@ fn evaluate<'a>(
             return show(args, &judged, report::members, screen);
         }
         ClusterCommand::Replace { target, force } => {
-            let (cluster, member) = namespace.member(&target.member)?;
+            let (cluster, member) = namespace.member(target)?;
             request::replace(cluster, member, *force, evidence, screen)?
         }
-        ClusterCommand::Restart(args) => {
-            request::restart(find(&args.fleet.target.cluster)?, evidence, screen)
-        }
-        ClusterCommand::RotateCa { args, .. } => {
-            request::rotate_ca(find(&args.fleet.target.cluster)?, evidence, screen)
-        }
+        ClusterCommand::Restart(_) => request::restart(judged[0].0, evidence, screen),
+        ClusterCommand::RotateCa { .. } => request::rotate_ca(judged[0].0, evidence, screen),
         ClusterCommand::Transfer { target, .. } => {
-            let (cluster, member) = namespace.member(&target.member)?;
+            let (cluster, member) = namespace.member(target)?;
             request::transfer(cluster, member, evidence, screen)?
         }
     };
@@ -198,12 +181,12 @@ fn evaluate<'a>(
 }
 
 /// Shows each cluster in the chosen format. A report makes no request.
-fn show<'a>(
+fn show(
     args: &ReportArgs,
     clusters: &[(&RaftCluster, Freshness<'_>)],
     report: Report,
     screen: &mut Screen,
-) -> Result<Option<Request<'a>>> {
+) -> Result<Option<Request>> {
     if args.output != Output::Table {
         let documents = clusters.iter().map(|(c, fresh)| document(c, fresh, screen));
         let mut documents: Vec<Value> = documents.collect();

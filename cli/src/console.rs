@@ -4,30 +4,20 @@ use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use raftery_client::{Endpoint, User};
-use raftery_console::{Cluster, Console, EndpointCluster, Invocation, Mongodb};
-use raftery_export::MongodbTls;
+use raftery_console::{Cluster, Console, EndpointCluster, Invocation};
 
-use crate::args::{ConsoleArgs, NodeArgs, SubjectArgs};
+use crate::args::{ConsoleArgs, NodeArgs, SubjectArgs, program};
 use crate::cluster::supervised::SupervisedCluster;
 use crate::progress::Progress;
 use crate::{login, signals, target};
 
-pub(crate) async fn run(args: ConsoleArgs, program: &'static str) -> Result<()> {
-    let cluster = find(&args.subject, args.backup_status.as_deref(), program).await?;
-    let tls = MongodbTls {
-        is_required: false,
-        ca_file: args.mongodb_ca_file,
-        cert_key_file: args.mongodb_cert_key_file,
-    };
-    let mongodb = args
-        .mongodb_uri_file
-        .map(|uri_file| Mongodb { uri_file, tls });
-    let started = Progress::during(async |progress| {
-        progress.wait("Connecting to the members and reading their ledger");
-        Console::start(cluster, args.port, mongodb).await
-    })
-    .await;
-    let (console, stop) = (started?, signals::next()?);
+pub(crate) async fn run(args: ConsoleArgs) -> Result<()> {
+    let cluster = find(&args.subject, args.backup_status.as_deref()).await?;
+    let mongodb = args.mongodb.into_settings();
+    let started = Console::start(cluster, args.port, mongodb);
+    let activity = "Connecting to the members and reading their ledger";
+    let console = Progress::waiting(activity, started).await?;
+    let stop = signals::next()?;
     eprintln!(
         "Open this address in a browser on this host. Anyone who has the address can read the cluster with your \
          permissions. Press Ctrl-C to stop the console."
@@ -43,25 +33,19 @@ pub(crate) async fn run(args: ConsoleArgs, program: &'static str) -> Result<()> 
 pub(crate) async fn find(
     args: &SubjectArgs,
     backup_status: Option<&str>,
-    program: &'static str,
 ) -> Result<Rc<dyn Cluster>> {
-    let SubjectArgs {
-        name,
-        kube,
-        node,
-        login,
-    } = args;
-    let (name, ref node) = target::take_address(name.as_deref(), node)?;
+    let kube = &args.kube;
+    let (name, ref node) = target::take_address(args.name.as_deref(), &args.node)?;
     let names_kubernetes = target::names_raft_cluster(name, kube, node)?;
     let names_endpoint = node.without_variables().endpoint.is_some();
-    let user = login::user(login)?;
-    if names_kubernetes || (program != "raftery" && !names_endpoint) {
+    let user = login::user(&args.login)?;
+    if names_kubernetes || (program() != "raftery" && !names_endpoint) {
         ensure!(
             backup_status.is_none(),
             "--backup-status needs --endpoint; the console finds the backup of a RaftCluster itself"
         );
         return Ok(Rc::new(
-            SupervisedCluster::find(name, kube, node, user, program).await?,
+            SupervisedCluster::find(name, kube, node, user).await?,
         ));
     }
     at_endpoints(node, user, backup_status)
@@ -79,5 +63,6 @@ pub(crate) fn at_endpoints(
         user: login::name_to_type(user.as_ref()),
     };
     let cluster = EndpointCluster::new(urls.join(", "), urls, node.files(), user, backup_status)?;
+    let cluster = cluster.skipping_verification(node.insecure_skip_tls_verify);
     Ok(Rc::new(cluster.with_invocation(invocation)))
 }

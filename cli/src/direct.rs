@@ -1,40 +1,32 @@
 //! `raftery members` and `transfer` for endpoints. They query the members, and use the console's overview.
 
-use std::io::{self, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use raftery_client::{User, describe, is_denial};
+use raftery_client::{Authorized, describe, is_denial};
 use raftery_console::{Cluster, Level, MemberRow, Overview};
 use raftery_proto::etcdserverpb::MoveLeaderRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use tonic::Status;
 
-use crate::args::{ClusterCommand, KubeArgs, NodeArgs, Output};
+use crate::args::{ClusterCommand, KubeArgs};
 use crate::cluster::findings::{answers_at, document, leader, members};
 use crate::cluster::screen::Screen;
 use crate::node::within;
-use crate::output::{self, printable};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, console, login, status};
+use crate::{cluster, console, login, output, status};
 
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Passes the command on to Kubernetes, unless it means endpoints.
-pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Result<bool> {
-    use ClusterCommand::{Members, Plan, Replace, Restart, RotateCa, Status, Transfer};
-    let (name, direct, task) = match command {
-        Status {
-            view,
-            options,
-            direct,
-        } => return status::run(command, view, direct, options, program).await,
-        Members { view, direct } => (&view.target.cluster, direct, Task::ListMembers(view.output)),
-        Transfer { target, direct } => (&None, direct, Task::Transfer(&target.member)),
-        Plan(_) | Replace { .. } | Restart(_) | RotateCa { .. } => {
-            return cluster::run(command, program).await.map(|()| true);
-        }
+pub(crate) async fn run(command: &ClusterCommand) -> Result<bool> {
+    use ClusterCommand::{Members, Status, Transfer};
+    let (name, direct) = match command {
+        Status { view, direct, .. } | Members { view, direct } => (&view.target.cluster, direct),
+        Transfer { target, direct } => (&target.cluster, direct),
+        _ => return cluster::run(command).await.map(|()| true),
     };
     let subject = Subject {
         name: name.as_deref(),
@@ -42,41 +34,25 @@ pub(crate) async fn run(command: &ClusterCommand, program: &'static str) -> Resu
         is_for_all_namespaces: command.is_for_all_namespaces(),
         direct,
     };
-    match subject.endpoints(program).await? {
-        Some(node) => {
-            task.run(&node, login::user(&direct.login)?, program)
-                .await?;
-        }
-        None => (cluster::run(command, program).await).map_err(|it| subject.advise(it, program))?,
+    if let Status { view, options, .. } = command {
+        return status::run(command, &subject, view.output, options).await;
+    }
+    let Some(node) = subject.endpoints().await? else {
+        let result = cluster::run(command).await;
+        return result.map(|()| true).map_err(|it| subject.advise(it));
+    };
+    let cluster = console::at_endpoints(&node, login::user(&direct.login)?, None)?;
+    let overview = raftery_console::overview(Rc::clone(&cluster));
+    let overview = Progress::waiting("Querying the members", overview).await?;
+    if let Members { view, .. } = command {
+        let mut screen = Screen::new(&KubeArgs::default());
+        members(&overview, &mut screen);
+        output::print(view.output, &document(&overview), |_| screen.text())?;
+    } else if let Transfer { target, .. } = command {
+        let moved = transfer(&*cluster, &overview, &target.member);
+        output::say(&Progress::waiting("Transferring leadership", moved).await?)?;
     }
     Ok(true)
-}
-
-enum Task<'a> {
-    ListMembers(Output),
-    Transfer(&'a str),
-}
-
-impl Task<'_> {
-    async fn run(self, node: &NodeArgs, user: Option<User>, program: &'static str) -> Result<()> {
-        let cluster = console::at_endpoints(node, user, None)?;
-        let text = Progress::during(async |progress| {
-            progress.wait("Querying the members");
-            let overview = raftery_console::overview(Rc::clone(&cluster)).await?;
-            match self {
-                Self::ListMembers(format) => output::format(format, &document(&overview), |_| {
-                    let mut screen = Screen::new(program, &KubeArgs::default());
-                    members(&overview, &mut screen);
-                    screen.text()
-                }),
-                Self::Transfer(member) => {
-                    progress.wait("Transferring leadership");
-                    Ok(printable(&transfer(&*cluster, &overview, member).await?))
-                }
-            }
-        });
-        Ok(writeln!(io::stdout(), "{}", text.await?.trim_end())?)
-    }
 }
 
 async fn transfer(cluster: &dyn Cluster, overview: &Overview, wanted: &str) -> Result<String> {
@@ -98,37 +74,43 @@ async fn transfer(cluster: &dyn Cluster, overview: &Overview, wanted: &str) -> R
         "{name} cannot lead: {}; choose another member",
         target.state.title.to_lowercase()
     );
-    let address = answers_at(leader).with_context(|| {
-        format!(
-            "cannot reach the leader {}; add its client URL to --endpoint",
-            leader.name
-        )
-    })?;
+    let address = address_of(leader)?;
     let request = MoveLeaderRequest {
         target_id: target.id.0,
     };
-    let moved = within(TRANSFER_TIMEOUT, async {
-        let call = async |channel| MaintenanceClient::new(channel).move_leader(request).await;
-        let answer = cluster
-            .connect(address)
-            .await?
-            .call_as(cluster.user(), call)
-            .await;
-        answer.map_err(|status| match is_denial(&status) {
-            true => anyhow!(
-                "{}; log in with --user as a user with the role root",
-                describe(&status)
-            ),
-            false => anyhow!("{}; check the status, and try again", describe(&status)),
-        })
-    });
-    moved
-        .await
-        .with_context(|| format!("cannot transfer leadership to {name}"))?;
+    let call = async |channel| MaintenanceClient::new(channel).move_leader(request).await;
+    let moved = call_as_root(cluster, address, call).await;
+    moved.with_context(|| format!("cannot transfer leadership to {name}"))?;
     Ok(format!(
         "Leadership moved from {} at {address} to {name} (member {}).",
         leader.name, target.id
     ))
+}
+
+pub(crate) fn address_of(leader: &MemberRow) -> Result<&str> {
+    let name = &leader.name;
+    answers_at(leader).with_context(|| {
+        format!("cannot reach the leader {name}; add its client URL to --endpoint")
+    })
+}
+
+/// Sends a request that needs the role root to one member.
+pub(crate) async fn call_as_root<T>(
+    cluster: &dyn Cluster,
+    address: &str,
+    call: impl AsyncFn(Authorized) -> Result<T, Status>,
+) -> Result<T> {
+    let answer = within(REQUEST_TIMEOUT, async {
+        let mut connection = cluster.connect(address).await?;
+        Ok(connection.call_as(cluster.user(), call).await)
+    });
+    answer.await?.map_err(|status| {
+        let advice = match is_denial(&status) {
+            true => "log in with --user as a user with the role root",
+            false => "check the status, and try again",
+        };
+        anyhow!("{}; {advice}", describe(&status))
+    })
 }
 
 fn find_member<'a>(overview: &'a Overview, wanted: &str) -> Result<&'a MemberRow> {

@@ -18,6 +18,8 @@ use crate::past::{PATIENCE, Past, explain};
 use crate::progress::{Progress, Unit};
 
 const BACKUP_SINCE_DEFAULT: Duration = Duration::from_hours(1);
+/// Each count lists the selected keys three times.
+const COUNTED_OFFERS_MAX: usize = 6;
 
 struct Reader<'a> {
     past: &'a Past,
@@ -26,9 +28,9 @@ struct Reader<'a> {
     times: RevisionTimes,
 }
 
-pub(crate) async fn run(args: &HistoryArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(args: &HistoryArgs) -> Result<()> {
     let selection = &args.keys.selection()?;
-    let past = &Past::find(&args.subject, &args.source, program).await?;
+    let past = &Past::find(&args.subject, &args.source).await?;
     let report = Progress::during(async |progress| {
         progress.wait("Connecting");
         past.revisions(selection).await?;
@@ -104,19 +106,29 @@ impl Reader<'_> {
                 Source::Backup => {
                     let is_later = |it: &Change| it.revision > span.last_revision;
                     while let Some(change) = stored.next_if(|it| !it.as_ref().is_ok_and(is_later)) {
-                        summary.add(&self.with_time(change?));
+                        self.add(&mut summary, change?);
                     }
                 }
             }
         }
         let rewind = self.past.command_for("rewind", self.selection);
-        Ok(Report::new(
-            url,
-            since.filter(|_| after > 0),
-            spans,
-            &summary.finish(),
-            &rewind,
-        ))
+        let since = since.filter(|_| after > 0);
+        let mut report = Report::new(url, since, spans, &summary.finish(), &rewind);
+        for at in report.offers().into_iter().take(COUNTED_OFFERS_MAX) {
+            let row = &mut report.periods[at];
+            // Counting in a backup would take as long as the rewind itself.
+            if row.rewind_revision >= cluster.oldest && args.source.history.is_none() {
+                let revisions = (row.rewind_revision, row.last_revision);
+                let counted = self
+                    .past
+                    .count_deleted(self.selection, revisions, self.progress);
+                row.rewind_keys = Box::pin(counted).await.ok();
+            }
+        }
+        if let Some(warning) = self.selection.neighbour_warning() {
+            self.progress.note(&warning);
+        }
+        Ok(report)
     }
 
     /// A backup that the user has not asked for must not hide the cluster's own history.
@@ -149,16 +161,14 @@ impl Reader<'_> {
     /// Each attempt begins with a copy of `before`, so that a change of the member counts nothing twice.
     async fn replay(&self, before: &Summary, revisions: RangeInclusive<i64>) -> Result<Summary> {
         const LABEL: &str = "Reading the cluster's history";
-        let (first, total) = (
-            *revisions.start(),
-            revisions.end().abs_diff(*revisions.start()),
-        );
+        let first = *revisions.start();
+        let total = revisions.end().abs_diff(*revisions.start());
         let attempt = async |channel| {
             let mut summary = before.clone();
             let add = |change: Change| {
                 self.progress
                     .report(LABEL, Unit::Steps, change.revision.abs_diff(first), total);
-                summary.add(&self.with_time(change));
+                self.add(&mut summary, change);
             };
             replay(&channel, self.selection, revisions.clone(), add).await?;
             Ok(summary)
@@ -171,12 +181,11 @@ impl Reader<'_> {
             .map_err(|it| explain(&it))
     }
 
-    fn with_time(&self, change: Change) -> Change {
-        Change {
-            unix_ms: change
-                .unix_ms
-                .or_else(|| self.times.time_of(change.revision)),
-            ..change
-        }
+    fn add(&self, summary: &mut Summary, mut change: Change) {
+        self.selection.note(&change.key);
+        change.unix_ms = change
+            .unix_ms
+            .or_else(|| self.times.time_of(change.revision));
+        summary.add(&change);
     }
 }

@@ -1,47 +1,45 @@
 //! `raftery import`: checks a file, and sends it to whichever member works.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use raftery_client::{Purpose, Session, User};
+use raftery_client::{CALL_TIMEOUT, Purpose, Session, User};
 use raftery_import::{Options, Prepared, SendError};
 use raftery_proto::imports as pb;
+use raftery_proto::imports::move_state::Phase;
+use raftery_proto::insight::MemberRequest;
+use raftery_proto::insight::insight_client::InsightClient;
 
 use crate::args::ImportArgs;
 use crate::login;
-use crate::output::{count, format_bytes, printable};
+use crate::output::{count, format_bytes, say};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
 
-pub(crate) async fn run(args: ImportArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     let file = args.target.file();
     args.target.cluster()?;
     let failed = || format!("cannot import {}", file.display());
     file.metadata().with_context(failed)?;
     let user = login::user(&args.target.login)?;
-    let summary =
-        Progress::during(async |progress| import(&args, user, program, progress).await).await;
-    Ok(writeln!(
-        io::stdout(),
-        "{}",
-        printable(&summary.with_context(failed)?)
-    )?)
+    let summary = Progress::during(async |progress| import(&args, user, progress).await).await;
+    say(&summary.with_context(failed)?)
 }
 
 /// Connects first, because the check of a large file takes a while.
-async fn import(
-    args: &ImportArgs,
-    user: Option<User>,
-    program: &'static str,
-    progress: &Progress,
-) -> Result<String> {
-    let target = Target::find(&args.target, user, Purpose::Import, program, progress).await?;
+async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> Result<String> {
+    let target = Target::find(&args.target, user, Purpose::Import, progress).await?;
     let cluster = Session::new(Rc::new(target));
     connect(&cluster, progress).await?;
-    let prepared = Arc::new(check(args, progress.clone()).await?);
+    let mut prepared = check(args, progress.clone()).await?;
+    progress.wait("Checking the members' memory");
+    if let Some(limit_bytes) = memory_limit(&cluster.separate()).await {
+        prepared = tokio::task::spawn_blocking(move || prepared.fit_into(limit_bytes)).await??;
+    }
+    let prepared = Arc::new(prepared);
     progress.wait("Waiting for the cluster");
     let mut was_finished = None;
     let on_progress = |at: &pb::Progress| {
@@ -97,6 +95,17 @@ async fn check(args: &ImportArgs, progress: Progress) -> Result<Prepared> {
     Ok(tokio::task::spawn_blocking(move || Prepared::open(&path, options, report)).await??)
 }
 
+/// Returns the lowest memory limit of a voter, unless an import has begun. If the cluster doesn't tell, its members
+/// still check their memory at each step.
+async fn memory_limit(cluster: &Session) -> Option<u64> {
+    let ask = async |channel| InsightClient::new(channel).member(MemberRequest {}).await;
+    let member = cluster.call(CALL_TIMEOUT, Duration::ZERO, ask).await.ok()?;
+    let memory = member.into_inner().stored_memory;
+    let limit_bytes = memory.map(|it| it.limit_bytes).filter(|it| *it > 0)?;
+    let state = cluster.import_state().await.ok()??;
+    (state.phase() == Phase::Waiting && state.import.is_none()).then_some(limit_bytes)
+}
+
 fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) -> String {
     let verb = if was_finished {
         "Already imported"
@@ -120,7 +129,7 @@ fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) 
         "{verb} {}: {} ({}) up to revision {}, and {}. The cluster serves clients at revision {revision}.{}",
         file.display(),
         count(source.records, "write"),
-        format_bytes(source.bytes as i64),
+        format_bytes(source.bytes),
         source.revision,
         count(source.leases.into(), "lease"),
         users.unwrap_or_default(),

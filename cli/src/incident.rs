@@ -26,7 +26,7 @@ use raftery_client::User;
 use self::dossier::Dossier;
 use self::members::Members;
 use self::redact::Redactor;
-use crate::args::{IncidentArgs, NodeArgs};
+use crate::args::IncidentArgs;
 use crate::cluster::records::Records;
 use crate::cluster::supervised::SupervisedCluster;
 use crate::output::{count, format_bytes, printable};
@@ -35,7 +35,7 @@ use crate::progress::Progress;
 use crate::subject::Subject;
 use crate::{console, login, signals};
 
-pub(crate) async fn run(args: &IncidentArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(args: &IncidentArgs) -> Result<()> {
     let now = Timestamp::now();
     let name = format!("raftery-report-{}", now.strftime("%Y%m%d-%H%M%S"));
     let default = || PathBuf::from(format!("{name}.tar.gz"));
@@ -46,14 +46,14 @@ pub(crate) async fn run(args: &IncidentArgs, program: &'static str) -> Result<()
     let write = async |progress: &Progress| {
         let mut file = PartFile::create(&path).with_context(cannot_write)?;
         let (mut dossier, mut redactor) = (Dossier::new(now, args.since), Redactor::default());
-        collect(args, user, &mut dossier, &mut redactor, program, progress).await?;
+        collect(args, user, &mut dossier, &mut redactor, progress).await?;
         progress.wait("Writing the archive");
-        let page = page::first_page(&dossier, &redactor, program);
+        let page = page::first_page(&dossier, &redactor);
         let packed = archive::pack(&name, now, dossier.files(&page, &redactor))?;
         file.append(&packed)?;
         check_new(&path)?;
         file.commit().with_context(cannot_write)?;
-        let size = format_bytes(packed.len() as i64);
+        let size = format_bytes(packed.len());
         let lack = match dossier.missing.len() {
             0 => String::new(),
             parts => format!(" {} could not be collected.", count(parts as u64, "part")),
@@ -71,48 +71,32 @@ async fn collect(
     user: Option<User>,
     dossier: &mut Dossier,
     redactor: &mut Redactor,
-    program: &'static str,
     progress: &Progress,
 ) -> Result<()> {
-    let (name, kube) = (args.target.cluster.as_deref(), &args.target.kube);
-    let subject = Subject {
-        name,
-        kube,
-        is_for_all_namespaces: false,
-        direct: &args.direct,
-    };
+    let subject = Subject::of(&args.target, &args.direct);
+    let Subject { name, kube, .. } = subject;
     progress.wait("Finding the cluster");
-    if let Some(node) = subject.endpoints(program).await? {
-        return collect_at_endpoints(&node, user, dossier, progress).await;
+    if let Some(node) = subject.endpoints().await? {
+        let cluster = console::at_endpoints(&node, user, None)?;
+        dossier.title = cluster.title();
+        let members = Members::Endpoints(cluster, node);
+        members.collect(dossier, progress).await;
+        let cause = dossier.missing.first().map_or("", String::as_str);
+        ensure!(
+            !dossier.is_empty(),
+            "there is nothing to report: cannot get {cause}"
+        );
+        return Ok(());
     }
-    let records = Records::read(name, kube, args.since, program, progress).await;
-    let records = records.map_err(|error| subject.advise(error, program))?;
+    let records = Records::read(name, kube, args.since, progress).await;
+    let records = records.map_err(|error| subject.advise(error))?;
     dossier.add_records(records, redactor);
-    let found = SupervisedCluster::find(name, kube, &args.direct.node(), user, program).await;
+    let found = SupervisedCluster::find(name, kube, &args.direct.node(), user).await;
     if let Some(pods) = dossier.expect("the members", found) {
         Members::Pods(Rc::new(pods))
             .collect(dossier, progress)
             .await;
     }
-    Ok(())
-}
-
-async fn collect_at_endpoints(
-    node: &NodeArgs,
-    user: Option<User>,
-    dossier: &mut Dossier,
-    progress: &Progress,
-) -> Result<()> {
-    let cluster = console::at_endpoints(node, user, None)?;
-    dossier.title = cluster.title();
-    Members::Endpoints(cluster, node.files())
-        .collect(dossier, progress)
-        .await;
-    ensure!(
-        !dossier.is_empty(),
-        "there is nothing to report: cannot get {}",
-        dossier.missing.first().map_or("", String::as_str)
-    );
     Ok(())
 }
 

@@ -20,7 +20,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use raftery_client::{Authorized, MESSAGE_BYTES_MAX};
+use raftery_client::{Authorized, MESSAGE_BYTES_MAX, Selection};
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use raftery_proto::etcdserverpb::{
@@ -32,7 +32,7 @@ use self::printer::Printer;
 use crate::args::{
     CompactArgs, Consistency, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy,
 };
-use crate::output::escape_key;
+use crate::output::{escape_key, slash_warning};
 use crate::progress::Progress;
 
 /// `del a b` looks as if it deleted two keys, so the user gets this long to interrupt it, as in etcdctl.
@@ -40,21 +40,21 @@ const RANGE_DELETE_DELAY: Duration = Duration::from_secs(2);
 /// The same limit as in etcdctl.
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-pub(crate) async fn run(command: &KvCommand, program: &'static str) -> Result<()> {
+pub(crate) async fn run(command: &KvCommand) -> Result<()> {
     Progress::logging(async |progress| match command {
-        KvCommand::Get(args) => get(args, program, progress).await,
-        KvCommand::Put(args) => put(args, program, progress).await,
-        KvCommand::Del(args) => del(args, program, progress).await,
+        KvCommand::Get(args) => get(args, progress).await,
+        KvCommand::Put(args) => put(args, progress).await,
+        KvCommand::Del(args) => del(args, progress).await,
         KvCommand::Watch(args) => {
             let (key, range_end) = bounds(&args.range);
-            watch::run(args, key, range_end, program, progress).await
+            watch::run(args, key, range_end, progress).await
         }
-        KvCommand::Compact(args) => compact(args, program, progress).await,
+        KvCommand::Compact(args) => compact(args, progress).await,
     })
     .await
 }
 
-async fn get(args: &GetArgs, program: &'static str, progress: &Progress) -> Result<()> {
+async fn get(args: &GetArgs, progress: &Progress) -> Result<()> {
     let printer = Printer::for_get(args)?;
     let (key, range_end) = bounds(&args.range);
     let sort_order = match (args.order, args.sort_by) {
@@ -86,13 +86,19 @@ async fn get(args: &GetArgs, program: &'static str, progress: &Progress) -> Resu
         max_create_revision: args.max_create_rev.unwrap_or(0),
     };
     let send = async |it| kv(it).range(request(range.clone(), args.consistency)).await;
-    let mut client = Client::find(&args.client, program, progress).await?;
-    printer.get(client.read("get the keys", send).await?.get_ref())
+    let client = Client::find(&args.client, progress).await?;
+    let response = client.read("get the keys", send).await?.into_inner();
+    let selection = Selection::of_prefix(args.range.start.as_bytes());
+    response.kvs.iter().for_each(|it| selection.note(&it.key));
+    if let Some(warning) = selection.neighbour_warning().filter(|_| args.range.prefix) {
+        progress.note(&warning);
+    }
+    printer.get(&response)
 }
 
-async fn put(args: &PutArgs, program: &'static str, progress: &Progress) -> Result<()> {
+async fn put(args: &PutArgs, progress: &Progress) -> Result<()> {
     let printer = Printer::new(&args.client)?;
-    let mut client = Client::find(&args.client, program, progress).await?;
+    let client = Client::find(&args.client, progress).await?;
     let value = match &args.value {
         Some(value) => value.as_bytes().to_vec(),
         None if args.ignore_value => Vec::new(),
@@ -110,9 +116,9 @@ async fn put(args: &PutArgs, program: &'static str, progress: &Progress) -> Resu
     printer.put(client.write("put the key", send).await?.get_ref())
 }
 
-async fn del(args: &DelArgs, program: &'static str, progress: &Progress) -> Result<()> {
+async fn del(args: &DelArgs, progress: &Progress) -> Result<()> {
     let printer = Printer::new(&args.client)?;
-    let mut client = Client::find(&args.client, program, progress).await?;
+    let client = Client::find(&args.client, progress).await?;
     let (key, range_end) = bounds(&args.range);
     if args.range.range_end.is_some() && !args.yes {
         writeln!(
@@ -131,12 +137,18 @@ async fn del(args: &DelArgs, program: &'static str, progress: &Progress) -> Resu
         prev_kv: args.prev_kv,
     };
     let send = async |it| kv(it).delete_range(delete.clone()).await;
-    printer.del(client.write("delete the keys", send).await?.get_ref())
+    let response = client.write("delete the keys", send).await?.into_inner();
+    // The response names no keys, and a read of them would need time and a permission that etcdctl does not.
+    let warning = slash_warning(args.range.start.as_bytes());
+    if let Some(warning) = warning.filter(|_| args.range.prefix && response.deleted > 0) {
+        progress.note(&format!("Warning: {warning}"));
+    }
+    printer.del(&response)
 }
 
-async fn compact(args: &CompactArgs, program: &'static str, progress: &Progress) -> Result<()> {
+async fn compact(args: &CompactArgs, progress: &Progress) -> Result<()> {
     let (revision, physical) = (args.revision, args.physical);
-    let mut client = Client::find(&args.client, program, progress).await?;
+    let client = Client::find(&args.client, progress).await?;
     let send = async |it| {
         kv(it)
             .compact(CompactionRequest { revision, physical })

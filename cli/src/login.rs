@@ -25,10 +25,8 @@ pub(crate) fn user_unless_inherited(args: &LoginArgs) -> Result<Option<User>> {
 
 /// Returns the name that a suggested command needs in `--user`.
 pub(crate) fn name_to_type(user: Option<&User>) -> Option<String> {
-    let (name, inherited) = (
-        user?.name(),
-        std::env::var("ETCDCTL_USER").unwrap_or_default(),
-    );
+    let name = user?.name();
+    let inherited = std::env::var("ETCDCTL_USER").unwrap_or_default();
     let is_inherited = inherited == name || inherited.split(':').next() == Some(name);
     (!is_inherited).then(|| name.to_owned())
 }

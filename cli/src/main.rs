@@ -17,6 +17,7 @@
 mod args;
 mod backup;
 mod cluster;
+mod colour;
 mod console;
 mod direct;
 mod finalize;
@@ -48,7 +49,7 @@ use anyhow::Context;
 use raftery_client::signals;
 use tokio::task::LocalSet;
 
-use args::{Cli, Command};
+use args::{Cli, Command, SnapshotCommand};
 use cluster::fleet;
 
 /// Exit code if the command failed, or if a check found a problem. Clap uses 2 for a wrong
@@ -56,13 +57,13 @@ use cluster::fleet;
 const EXIT_FAILURE: u8 = 1;
 
 fn main() -> ExitCode {
-    let program = args::program_name(&std::env::args_os().next().unwrap_or_default());
+    let program = args::program();
     let command = Cli::parse_as(program).command;
     let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the async runtime")
-        .and_then(|runtime| LocalSet::new().block_on(&runtime, run(command, program)));
+        .and_then(|runtime| LocalSet::new().block_on(&runtime, run(command)));
     match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(EXIT_FAILURE),
@@ -77,37 +78,33 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(command: Command, program: &'static str) -> anyhow::Result<bool> {
+/// Returns false if a check has found a problem, which is printed already.
+async fn run(command: Command) -> anyhow::Result<bool> {
     match command {
-        Command::Cluster(command) => direct::run(&command, program).await,
-        Command::Report(args) => incident::run(&args, program).await.map(|()| true),
-        Command::Upgrade(args) if args.finalize => {
-            finalize::run(&args, program).await.map(|()| true)
-        }
-        Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet, program)
-            .await
-            .map(|()| true),
-        Command::Restore(args) => cluster::restore::run(&args, program).await.map(|()| true),
-        Command::Recover(args) => cluster::recover::run(&args, program).await.map(|()| true),
-        Command::Import(args) => import::run(args, program).await.map(|()| true),
-        Command::Snapshot(command) => snapshot::run(command, program).await.map(|()| true),
-        Command::Backup(args) => backup::run(args, program).await,
-        Command::Rewind(args) => rewind::run(&args, program).await,
-        Command::Move(args) => moving::run(&args).await,
-        Command::Env(args) => cluster::env::run(args).await.map(|()| true),
-        Command::Console(args) => console::run(*args, program).await.map(|()| true),
-        Command::Kv(command) => kv::run(&command, program).await.map(|()| true),
-        Command::Member(command) => kv::member::run(&command, program).await.map(|()| true),
-        Command::Quota(command) => kv::quota::run(&command, program).await.map(|()| true),
-        Command::Playground(args) => raftery_playground::run(&args).await.map(|()| true),
-        Command::Usage(args) => usage::run(*args, program).await.map(|()| true),
-        Command::History(args) => history::run(&args, program).await.map(|()| true),
-        Command::Ledger(args) => ledger::run(args, program).await,
-        Command::Completion { shell } => {
-            io::stdout().write_all(&Cli::completion(shell))?;
-            Ok(true)
-        }
+        Command::Cluster(command) => return direct::run(&command).await,
+        Command::Backup(args) => return backup::run(args).await,
+        Command::Rewind(args) => return rewind::run(&args).await,
+        Command::Move(args) => return moving::run(&args).await,
+        Command::Ledger(args) => return ledger::run(args).await,
+        Command::Report(args) => incident::run(&args).await?,
+        Command::Upgrade(args) if args.finalize => finalize::run(&args).await?,
+        Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet).await?,
+        Command::Restore(args) => cluster::restore::run(&args).await?,
+        Command::Recover(args) => cluster::recover::run(&args).await?,
+        Command::Import(args) => import::run(args).await?,
+        Command::Snapshot(SnapshotCommand::Save(args)) => snapshot::save::run(&args).await?,
+        Command::Snapshot(SnapshotCommand::Status(args)) => snapshot::status::run(&args).await?,
+        Command::Env(args) => cluster::env::run(args).await?,
+        Command::Console(args) => console::run(*args).await?,
+        Command::Kv(command) => kv::run(&command).await?,
+        Command::Member(command) => kv::member::run(&command).await?,
+        Command::Quota(command) => kv::quota::run(&command).await?,
+        Command::Playground(args) => raftery_playground::run(&args).await?,
+        Command::Usage(args) => usage::run(&args).await?,
+        Command::History(args) => history::run(&args).await?,
+        Command::Completion { shell } => io::stdout().write_all(&Cli::completion(shell))?,
     }
+    Ok(true)
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {

@@ -6,17 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use futures::FutureExt;
-use futures::future::LocalBoxFuture;
 use raftery_backup::Workplace;
 use raftery_backup::moving::{self, Findings, Moved, Plan};
-use raftery_client::{Advice, Connection, Endpoint, Endpoints, Members, Purpose, TlsFiles, User};
+use raftery_client::{Advice, Endpoint, Endpoints, Purpose, TlsFiles};
 use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::args::MoveArgs;
-use crate::output::{print_result, printable};
+use crate::output::{print, printable};
 use crate::progress::Progress;
+use crate::target::{Addresses, Target};
 use crate::{login, signals};
 
 const UNFINISHED: &str = "etcd may still be fenced. Continue with the same command, or roll back the migration with --abort";
@@ -26,44 +25,17 @@ const TARGET_ADVICE: Advice = Advice {
     without_tls: "check that this is a client port. A port with TLS needs https://, --to-cacert, --to-cert and --to-key",
 };
 
-/// The members in `--to`. Their errors name the flags of the target.
-struct Target(Vec<Endpoint>);
-
-impl Members for Target {
-    fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    fn name(&self, member: usize) -> String {
-        self.0[member].name()
-    }
-
-    fn user(&self) -> Option<&User> {
-        None
-    }
-
-    fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>> {
-        let endpoint = &self.0[member];
-        async move {
-            let greet = async |stream| endpoint.greet(stream, Purpose::Snapshot).await;
-            let opened = endpoint.reach(&TARGET_ADVICE, greet).await;
-            opened.map_err(|error| format!("cannot use {}: {error:#}", endpoint.name()))
-        }
-        .boxed_local()
-    }
-}
-
 /// Returns false if `--check` has found an obstacle.
 pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
     ensure!(
         !args.confirm || args.check || io::stdin().is_terminal(),
         "--confirm needs a terminal to ask for confirmation; nothing was changed"
     );
-    let plan = plan(args)?;
+    let (plan, format) = (plan(args)?, args.json.output());
     if args.check {
         let findings =
             at_work(args, async |place, _| Ok(moving::check(&plan, place).await)).await?;
-        let printed = print_result(args.json, &findings, describe_findings);
+        let printed = print(format, &findings, describe_findings);
         return if findings.obstacles.is_empty() {
             printed.map(|()| true)
         } else {
@@ -73,7 +45,7 @@ pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
     if args.abort {
         at_work(args, async |place, _| moving::abort(&plan, place).await).await?;
         let text = |_: &_| "The migration is rolled back, and etcd accepts writes.".to_owned();
-        return print_result(args.json, &json!({ "aborted": true }), text).map(|()| true);
+        return print(format, &json!({ "aborted": true }), text).map(|()| true);
     }
     let moved = at_work(args, async |place, progress| {
         if args.finish {
@@ -91,7 +63,7 @@ pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
         })
         .await
     });
-    print_result(args.json, &moved.await?, describe_moved).map(|()| true)
+    print(format, &moved.await?, describe_moved).map(|()| true)
 }
 
 async fn at_work<T>(
@@ -127,6 +99,7 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
             shared.name()
         );
     }
+    let members = Addresses::Endpoints(target.clone(), TARGET_ADVICE);
     Ok(Plan {
         source: Endpoints {
             all: source,
@@ -135,9 +108,9 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
         target_urls: if args.skip_certificate_check {
             Vec::new()
         } else {
-            target.clone()
+            target
         },
-        target: Rc::new(Target(target)),
+        target: Rc::new(Target::new(members, Purpose::Snapshot, None)),
         switch: args.switch.clone(),
     })
 }

@@ -27,7 +27,8 @@ pub(crate) struct Node {
     member: Cell<usize>,
     /// That of the last page.
     lineage: RefCell<String>,
-    former_members: Vec<MemberJson>,
+    /// The members that the node had seen leave when it was found, the latest first.
+    pub(crate) former_members: Vec<MemberJson>,
     /// It is kept, because each new connection to a pod is a request to the API server.
     connection: Cell<Option<HttpConnection>>,
 }
@@ -74,11 +75,6 @@ impl Node {
         self.member.set(member);
         self.connection.set(Some(connection));
         Some(self.members.name(member))
-    }
-
-    /// Returns the members that the node had seen leave when it was found, the latest first.
-    pub(crate) fn former_members(&self) -> &[MemberJson] {
-        &self.former_members
     }
 
     /// Returns the newest `batches` batches, with the state of the whole ledger.
@@ -192,6 +188,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::target::ADVICE;
 
     /// Starts a server that has a ledger of this lineage, or none.
     async fn serve(lineage: Option<&str>) -> Endpoint {
@@ -213,7 +210,7 @@ mod tests {
     async fn the_fallback_is_used_only_without_a_first_ledger() {
         for (first, expected) in [(Some("aa"), "aa"), (None, "bb")] {
             let all = vec![serve(first).await, serve(Some("bb")).await];
-            let node = Node::find(Addresses::Endpoints(all)).await.unwrap();
+            let node = Node::find(Addresses::Endpoints(all, ADVICE)).await.unwrap();
             assert_eq!(node.batches_from(0).await.unwrap().lineage, expected);
         }
     }
@@ -221,7 +218,7 @@ mod tests {
     #[tokio::test]
     async fn the_error_names_both_endpoints() {
         let all = vec![serve(None).await, serve(None).await];
-        let found = Node::find(Addresses::Endpoints(all.clone())).await;
+        let found = Node::find(Addresses::Endpoints(all.clone(), ADVICE)).await;
         let error = found.err().unwrap().to_string();
         assert!(all.iter().all(|it| error.contains(&it.name())), "{error}");
     }
@@ -230,7 +227,9 @@ mod tests {
     async fn a_change_skips_the_members_of_another_cluster() {
         let lineages = [Some("aa"), Some("bb"), None, Some("aa")];
         let all = futures::future::join_all(lineages.map(serve)).await;
-        let node = Node::find(Addresses::Endpoints(all.clone())).await.unwrap();
+        let node = Node::find(Addresses::Endpoints(all.clone(), ADVICE))
+            .await
+            .unwrap();
         assert_eq!(node.change().await, Some(all[3].name()));
         assert_eq!(node.change().await, Some(all[0].name()));
     }

@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-pub(crate) use raftery_console::format_bytes;
+pub(crate) use raftery_console::format_date;
 use raftery_console::text::is_control;
 pub(crate) use raftery_console::text::{escape_key, format_table, printable, printable_lines};
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::args::{JsonArgs, Output};
+use crate::args::Output;
 
 /// Prints a value in the requested format. `table` formats it as a table.
 pub(crate) fn print<T: Serialize>(
@@ -23,13 +23,9 @@ pub(crate) fn print<T: Serialize>(
     Ok(())
 }
 
-/// Like [`print`], for a command with the option `--json`.
-pub(crate) fn print_result<T: Serialize>(
-    args: JsonArgs,
-    value: &T,
-    text: impl FnOnce(&T) -> String,
-) -> Result<()> {
-    print(args.output(), value, text)
+/// Prints one line.
+pub(crate) fn say(text: &str) -> Result<()> {
+    Ok(writeln!(io::stdout(), "{}", printable(text))?)
 }
 
 /// Like [`print`], but returns the text.
@@ -63,6 +59,20 @@ pub(crate) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+pub(crate) fn format_bytes(bytes: impl TryInto<i64>) -> String {
+    raftery_console::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
+}
+
+/// Formats a time span in one unit, rounded down: `119 s`, `2 min`, `47 h`, `2 days`.
+pub(crate) fn format_seconds(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// Formats the details of a verdict in one line: `sync_micros=9000 median_micros=500`.
 pub(crate) fn format_details(verdict: &VerdictJson) -> String {
     let Value::Object(fields) = &verdict.details else {
@@ -72,10 +82,10 @@ pub(crate) fn format_details(verdict: &VerdictJson) -> String {
     fields.iter().map(field).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats milliseconds since 1970 as a UTC date.
-pub(crate) fn format_date(unix_ms: u64) -> String {
-    let millis = i64::try_from(unix_ms).unwrap_or(i64::MAX);
-    let date = mongodb::bson::DateTime::from_millis(millis).try_to_rfc3339_string();
-    // The date comes from the leader's clock, which may be wrong by any amount.
-    date.unwrap_or_else(|_| format!("{unix_ms} ms"))
+/// Returns a warning for a prefix that looks like a path, but ends with no separator.
+pub(crate) fn slash_warning(prefix: &[u8]) -> Option<String> {
+    let text = escape_key(prefix);
+    (prefix.contains(&b'/') && !prefix.last()?.is_ascii_punctuation()).then(|| {
+        format!("the prefix {text} selects every key that begins with this text. To select only the keys below {text}/, end the prefix with a slash.")
+    })
 }

@@ -3,6 +3,7 @@
 mod cluster_keys;
 mod kinship;
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -16,7 +17,7 @@ use raftery_console::{Cluster, Invocation, shell_quote};
 use raftery_proto::mvccpb::KeyValue;
 
 pub(crate) use self::cluster_keys::{PATIENCE, explain};
-use crate::args::{FileArgs, KubeArgs, SourceArgs, SubjectArgs};
+use crate::args::{KubeArgs, SourceArgs, SubjectArgs, program};
 use crate::cluster::backup_pod::BackupPod;
 use crate::output::escape_key;
 use crate::progress::Progress;
@@ -30,13 +31,6 @@ pub(crate) struct Past {
     kube: KubeArgs,
 }
 
-/// The source of some keys.
-pub(crate) struct Origin {
-    pub(crate) revision: i64,
-    /// The URL of the backup, or `None` for the cluster.
-    pub(crate) backup: Option<String>,
-}
-
 struct Addresses {
     cluster: Rc<dyn Cluster>,
     all: Vec<String>,
@@ -44,17 +38,14 @@ struct Addresses {
 
 impl Past {
     /// May ask for a password.
-    pub(crate) async fn find(
-        subject: &SubjectArgs,
-        source: &SourceArgs,
-        program: &'static str,
-    ) -> Result<Self> {
-        let cluster = console::find(subject, None, program).await?;
+    pub(crate) async fn find(subject: &SubjectArgs, source: &SourceArgs) -> Result<Self> {
+        let cluster = console::find(subject, None).await?;
         let all = cluster.addresses(Vec::new());
         ensure!(
             !all.is_empty(),
-            "{} has no members; check it with `{program} status`",
-            cluster.title()
+            "{} has no members; check it with `{} status`",
+            cluster.title(),
+            program()
         );
         let members = Rc::new(Addresses { cluster, all });
         Ok(Self {
@@ -90,25 +81,18 @@ impl Past {
     /// Like [`Past::command`], with the options for these keys and the same backup.
     pub(crate) fn command_for(&self, verb: &str, selection: &Selection) -> String {
         let mut line = self.command(verb);
-        line.extend(
-            selection
-                .prefixes()
-                .iter()
-                .map(|it| option("prefix", &escape_key(it))),
-        );
+        for prefix in selection.prefixes() {
+            line += &option("prefix", &escape_key(prefix));
+        }
         // A pattern's backslashes are escapes already.
         let pattern = |text: &str| {
             Vec::from_iter(text.split('\\').map(|it| escape_key(it.as_bytes()))).join(r"\")
         };
         line.extend(selection.patterns().map(|it| option("match", &pattern(it))));
-        let SourceArgs {
-            backup,
-            history,
-            key_file,
-            scratch_dir,
-        } = &self.source;
-        line.extend(backup.iter().map(|it| option("backup", it)));
-        line.extend(history.map(|it| option("history", &it.to_string())));
+        let source = &self.source;
+        line.extend(source.backup.iter().map(|it| option("backup", it)));
+        line.extend(source.history.map(|it| option("history", &it.to_string())));
+        let (key_file, scratch_dir) = (&source.key_file, &source.scratch_dir);
         for (name, path) in [("key-file", key_file), ("scratch-dir", scratch_dir)] {
             line.extend(path.iter().map(|it| option(name, &it.to_string_lossy())));
         }
@@ -123,14 +107,15 @@ impl Past {
             .map_err(|it| explain(&it))
     }
 
-    /// Passes each selected key to `each`, in any order. The backup is read only if the cluster lacks the moment.
+    /// Passes each selected key to `each`, in any order, and returns their revision. The backup is read only if the
+    /// cluster lacks the moment.
     pub(crate) async fn keys_at(
         &self,
         selection: &Selection,
         moment: Moment,
         progress: &Progress,
         each: impl FnMut(KeyValue) -> Result<()>,
-    ) -> Result<Origin> {
+    ) -> Result<i64> {
         let Revisions { oldest, newest, .. } = self.revisions(selection).await?;
         let (wanted, reason) = match moment {
             Moment::Time(time) => (
@@ -151,47 +136,63 @@ impl Past {
                     "revision {revision} has been compacted; the cluster's oldest revision is {oldest}"
                 ),
             ),
-            Moment::Revision(_) | Moment::Latest => {
-                let revision = if let Moment::Revision(it) = moment {
-                    it
-                } else {
-                    newest
-                };
+            Moment::Latest => return self.present_keys(selection, progress, |_| true, each).await,
+            Moment::Revision(revision) => {
                 ensure!(
                     revision <= newest,
                     "revision {revision} does not exist yet; the cluster is at revision {newest}"
                 );
-                self.cluster_keys(selection, revision, progress, each)
+                cluster_keys::read(&self.session, selection, revision, progress, |_| true, each)
                     .await?;
-                return Ok(Origin {
-                    revision,
-                    backup: None,
-                });
+                return Ok(revision);
             }
         };
         let found = self.excerpt(selection, wanted, progress).await?;
         let (url, mut excerpt) =
             found.ok_or_else(|| anyhow!("{reason}. If there is a backup, add --backup URL"))?;
         progress.wait("Finding the newest writes");
-        excerpt.keys(
-            &progress.workplace(self.source.scratch_dir.as_deref())?,
-            each,
-        )?;
-        Ok(Origin {
-            revision: excerpt.conclusion.revision,
-            backup: Some(url),
-        })
+        let place = progress.workplace(self.source.scratch_dir.as_deref())?;
+        excerpt.keys(&place, each)?;
+        let revision = excerpt.conclusion.revision;
+        progress.note(&format!("Read revision {revision} from {url}."));
+        Ok(revision)
     }
 
-    /// Passes the selected keys of one of the cluster's revisions to `each`, in ascending order.
-    pub(crate) async fn cluster_keys(
+    /// Passes the present keys that `wants` accepts to `each`, and returns their revision.
+    pub(crate) async fn present_keys(
         &self,
         selection: &Selection,
-        revision: i64,
         progress: &Progress,
+        wants: impl FnMut(&[u8]) -> bool,
         each: impl FnMut(KeyValue) -> Result<()>,
-    ) -> Result<()> {
-        cluster_keys::read(&self.session, selection, revision, progress, each).await
+    ) -> Result<i64> {
+        let newest = self.revisions(selection).await?.newest;
+        cluster_keys::read(&self.session, selection, newest, progress, wants, each).await?;
+        Ok(newest)
+    }
+
+    /// Counts the keys that `rewind --revision AFTER --deleted-until LAST` would create. It reads no other values.
+    pub(crate) async fn count_deleted(
+        &self,
+        selection: &Selection,
+        (after, last): (i64, i64),
+        progress: &Progress,
+    ) -> Result<u64> {
+        let (session, mut kept, mut count) = (&self.session, HashSet::new(), 0);
+        let mut keep = |key: &[u8]| {
+            kept.insert(key.to_vec());
+            false
+        };
+        cluster_keys::read(session, selection, last, progress, &mut keep, |_| Ok(())).await?;
+        self.present_keys(selection, progress, keep, |_| Ok(()))
+            .await?;
+        let is_gone = |key: &[u8]| !kept.contains(key);
+        let add = |pair: KeyValue| {
+            count += u64::from(pair.lease == 0);
+            Ok(())
+        };
+        cluster_keys::read(session, selection, after, progress, is_gone, add).await?;
+        Ok(count)
     }
 
     /// Returns the backup's URL and the excerpt, or `None` if no backup is known.
@@ -201,35 +202,24 @@ impl Past {
         wanted: Wanted,
         progress: &Progress,
     ) -> Result<Option<(String, Excerpt)>> {
-        let SourceArgs {
-            backup,
-            history,
-            key_file,
-            scratch_dir,
-        } = self.source.clone();
+        let (source, history) = (&self.source, self.source.history);
         let pod = match self.members.cluster.invocation().raft_cluster {
-            Some(cluster) if backup.is_none() => {
+            Some(cluster) if source.backup.is_none() => {
                 BackupPod::for_excerpt(&cluster.name, &self.kube).await?
             }
             Some(_) | None => None,
         };
-        let Some(url) = backup.or_else(|| Some(pod.as_ref()?.url.clone())) else {
+        let of_pod = || Some(pod.as_ref()?.url.clone());
+        let Some(url) = source.backup.clone().or_else(of_pod) else {
             return Ok(None);
         };
         let query = Query::new(selection, wanted, self.revisions(selection).await?, history);
-        let place = progress.workplace(scratch_dir.as_deref())?;
+        let place = progress.workplace(source.scratch_dir.as_deref())?;
         let mut file = place.file()?;
         if let Some(pod) = pod {
             pod.excerpt(&query, &mut file, progress).await?;
         } else {
-            let bucket = backup::open(
-                &url,
-                &FileArgs {
-                    key_file,
-                    scratch_dir,
-                },
-                IfAbsent::Fail,
-            )?;
+            let bucket = backup::open(&url, source.key_file.as_deref(), IfAbsent::Fail)?;
             Box::pin(excerpt::write(&bucket, &place, &query, file.try_clone()?)).await?;
         }
         let excerpt = Excerpt::open(file)?;

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 pub(crate) use raftery_backup::Unit;
 use raftery_backup::{Reporter, Workplace};
 
-use crate::output::{format_bytes, printable};
+use crate::output::{format_bytes, format_seconds, printable};
 
 const BAR_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(3);
@@ -52,6 +52,18 @@ impl Progress {
     /// Runs `work`, and leaves the cursor on an empty line.
     pub(crate) async fn during<T>(work: impl AsyncFnOnce(&Self) -> T) -> T {
         Self::run(false, work).await
+    }
+
+    /// Like [`Progress::during`], for one task whose length is unknown.
+    pub(crate) fn waiting<T>(
+        label: &'static str,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = T> {
+        let work = Box::pin(work);
+        Self::during(async move |progress| {
+            progress.wait(label);
+            work.await
+        })
     }
 
     /// Like [`Progress::during`], for work without an end. Lines begin with the time, and only long tasks
@@ -213,11 +225,7 @@ impl Task {
         };
         let mut line = format!("{label}{bar} {}%", part(100));
         if unit == Unit::Bytes {
-            line += &format!(
-                ", {} of {}",
-                format_bytes(done as i64),
-                format_bytes(total as i64)
-            );
+            line += &format!(", {} of {}", format_bytes(done), format_bytes(total));
         }
         if done > first && elapsed >= BAR_INTERVAL {
             let rate = (done - first) as f64 / elapsed.as_secs_f64();
@@ -228,13 +236,6 @@ impl Task {
             line += &format!(", {} left", format_seconds(left as u64));
         }
         line
-    }
-}
-
-pub(crate) fn format_seconds(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        _ => format!("{} min", seconds / 60),
     }
 }
 

@@ -5,16 +5,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use clap::builder::styling::{AnsiColor, Style};
 use jiff::Timestamp;
 use raftery_console::{Cluster, Level, Monitor, Unreachable, trial_end};
+use raftery_status::{ClusterVersionStatus, TrialStatus};
 use tokio::time::sleep;
 
-use crate::args::{ClusterCommand, DirectArgs, Failure, KubeArgs, Output, ReportArgs, StatusArgs};
+use crate::args::{ClusterCommand, Failure, KubeArgs, Output, StatusArgs};
 use crate::cluster::screen::Screen;
-use crate::cluster::{ClusterVersion, Shown, Trial, findings};
+use crate::cluster::{Shown, findings};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, console, login, output};
+use crate::{cluster, colour, console, login, output};
 
 const WATCH_PERIOD: Duration = Duration::from_secs(2);
 /// Each round opens a port-forward to each pod.
@@ -24,29 +26,20 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// Returns false if `--exit-code` applies.
 pub(crate) async fn run(
     command: &ClusterCommand,
-    view: &ReportArgs,
-    direct: &DirectArgs,
+    subject: &Subject<'_>,
+    format: Output,
     options: &StatusArgs,
-    program: &'static str,
 ) -> Result<bool> {
-    let subject = Subject {
-        name: view.target.cluster.as_deref(),
-        kube: &view.target.kube,
-        is_for_all_namespaces: view.all_namespaces,
-        direct,
-    };
-    let shown = match subject.endpoints(program).await? {
+    let direct = subject.direct;
+    let shown = match subject.endpoints().await? {
         Some(node) => {
             let user = login::user(&direct.login)?;
             let cluster = console::at_endpoints(&node, user, options.backup_status.as_deref())?;
             if options.watch {
-                return watch_endpoints(&cluster, view.output, program).await;
+                return watch_endpoints(&cluster, format).await;
             }
-            let monitor = Progress::during(async |progress| {
-                progress.wait("Querying the members");
-                Monitor::start(cluster).await
-            });
-            show(&monitor.await?, view.output, program)?
+            let monitor = Progress::waiting("Querying the members", Monitor::start(cluster));
+            show(&monitor.await?, format)?
         }
         None => {
             ensure!(
@@ -54,11 +47,11 @@ pub(crate) async fn run(
                 "--backup-status needs --endpoint; a RaftCluster reports its own backup"
             );
             let user = login::user_unless_inherited(&direct.login)?;
-            let look = async || cluster::status(command, direct, user.clone(), program).await;
-            let mut shown = Ok(look().await.map_err(|it| subject.advise(it, program))?);
+            let look = async || cluster::status(command, direct, user.clone()).await;
+            let mut shown = Ok(look().await.map_err(|it| subject.advise(it))?);
             if options.watch {
                 loop {
-                    print_frame(shown, view.output)?;
+                    print_frame(shown, format)?;
                     sleep(KUBERNETES_WATCH_PERIOD).await;
                     shown = look().await;
                 }
@@ -66,16 +59,12 @@ pub(crate) async fn run(
             shown?
         }
     };
-    writeln!(io::stdout(), "{}", shown.text.trim_end())?;
+    writeln!(io::stdout(), "{}", render(&shown, format))?;
     Ok(options.exit_code.is_none() || shown.failure < options.exit_code)
 }
 
 /// Waits for a cluster that is down, and keeps following the other members when the named one fails.
-async fn watch_endpoints(
-    cluster: &Rc<dyn Cluster>,
-    format: Output,
-    program: &'static str,
-) -> Result<bool> {
+async fn watch_endpoints(cluster: &Rc<dyn Cluster>, format: Output) -> Result<bool> {
     let monitor = loop {
         match Monitor::start(Rc::clone(cluster)).await {
             Ok(monitor) => break monitor,
@@ -86,7 +75,7 @@ async fn watch_endpoints(
     };
     let print = async {
         loop {
-            print_frame(show(&monitor, format, program), format)?;
+            print_frame(show(&monitor, format), format)?;
             sleep(WATCH_PERIOD).await;
         }
     };
@@ -96,20 +85,23 @@ async fn watch_endpoints(
     }
 }
 
-fn show(monitor: &Monitor, format: Output, program: &'static str) -> Result<Shown> {
+fn show(monitor: &Monitor, format: Output) -> Result<Shown> {
     let overview = monitor.overview();
-    let version = monitor.versions().map(|it| ClusterVersion {
-        current: it.cluster_version,
+    let version = monitor.versions().map(|it| ClusterVersionStatus {
+        current: it.cluster_version.into(),
         oldest_release: it.oldest_release,
-        trial: it.trial.map(|trial| Trial {
-            next: trial.next_version,
-            ends_at: trial_end(&trial, Timestamp::now()),
+        trial: it.trial.map(|trial| TrialStatus {
+            next: trial.next_version.into(),
+            ends_at: trial_end(&trial, Timestamp::now()).map(Into::into),
         }),
     });
     let mut document = findings::document(&overview);
-    document["clusterVersion"] = serde_json::to_value(&version)?;
+    document["clusterVersion"] = version
+        .as_ref()
+        .map(cluster::document::cluster_version)
+        .into();
     let text = output::format(format, &document, |_| {
-        let mut screen = Screen::new(program, &KubeArgs::default());
+        let mut screen = Screen::new(&KubeArgs::default());
         findings::summary(&overview, str::to_owned, &mut screen);
         if let Some(version) = &version {
             screen.paragraph("Version: ", &version.to_string());
@@ -127,7 +119,7 @@ fn show(monitor: &Monitor, format: Output, program: &'static str) -> Result<Show
 /// A table replaces the previous one on a terminal. JSON and YAML form a stream of documents.
 fn print_frame(shown: Result<Shown>, format: Output) -> Result<()> {
     let mut out = io::stdout().lock();
-    let text = shown.map(|it| it.text.trim_end().to_owned());
+    let text = shown.map(|it| render(&it, format));
     let text =
         text.map_err(|error| format!("Error: {}", output::printable_lines(&format!("{error:#}"))));
     match (format, text) {
@@ -140,4 +132,54 @@ fn print_frame(shown: Result<Shown>, format: Output) -> Result<()> {
         (Output::Json | Output::Yaml, Err(text)) => writeln!(io::stderr(), "{text}")?,
     }
     Ok(())
+}
+
+fn render(shown: &Shown, format: Output) -> String {
+    match format == Output::Table && colour::is_wanted() {
+        true => paint(shown),
+        false => shown.text.trim_end().to_owned(),
+    }
+}
+
+/// The first line has the colour of the whole status. Headings and the labels that need attention stand out.
+fn paint(shown: &Shown) -> String {
+    let [green, yellow, red] =
+        [AnsiColor::Green, AnsiColor::Yellow, AnsiColor::Red].map(AnsiColor::on_default);
+    let paint_line = |(number, line): (usize, &str)| {
+        let label = line.split(' ').next().unwrap_or_default();
+        let (part, style) = match (label, shown.failure) {
+            (_, None) if number == 0 => (line, green),
+            (_, Some(Failure::Problem)) if number == 0 => (line, yellow),
+            (_, Some(Failure::Unwritable)) if number == 0 => (line, red),
+            ("Problem:" | "Alarm:" | "Stale:" | "Missing:", _) => (label, red),
+            ("Writes:", Some(Failure::Unwritable)) => (label, red),
+            ("Next:", _) => (label, Style::new().bold()),
+            ("MEMBER" | "POD" | "SURVIVOR", _) => (line, Style::new().bold()),
+            _ => ("", Style::new()),
+        };
+        format!("{style}{part}{style:#}{}", &line[part.len()..])
+    };
+    Vec::from_iter(shown.text.trim_end().lines().enumerate().map(paint_line)).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colours_show_the_state_and_the_problems() {
+        for (failure, code) in [
+            (None, 32),
+            (Some(Failure::Problem), 33),
+            (Some(Failure::Unwritable), 31),
+        ] {
+            let text = "Cluster: a\n\nProblem: b\nNote:    Problem: c\n".to_owned();
+            assert_eq!(
+                paint(&Shown { text, failure }),
+                format!(
+                    "\x1b[{code}mCluster: a\x1b[0m\n\n\x1b[31mProblem:\x1b[0m b\nNote:    Problem: c"
+                )
+            );
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail, ensure};
 
-use crate::args::{DirectArgs, KubeArgs, NodeArgs};
+use crate::args::{ClusterArgs, DirectArgs, KubeArgs, NodeArgs, program};
 use crate::{cluster, target};
 
 const VARIABLES: [&str; 2] = ["RAFTERY_ENDPOINT", "ETCDCTL_ENDPOINTS"];
@@ -19,10 +19,19 @@ pub(crate) struct Subject<'a> {
     pub(crate) direct: &'a DirectArgs,
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
+    pub(crate) fn of(target: &'a ClusterArgs, direct: &'a DirectArgs) -> Self {
+        Self {
+            name: target.cluster.as_deref(),
+            kube: &target.kube,
+            is_for_all_namespaces: false,
+            direct,
+        }
+    }
+
     /// Returns `None` for a RaftCluster. A variable may be left over from another cluster, so it counts only if there
     /// is certainly no RaftCluster to take: an API server that fails never redirects a command.
-    pub(crate) async fn endpoints(&self, program: &str) -> Result<Option<NodeArgs>> {
+    pub(crate) async fn endpoints(&self) -> Result<Option<NodeArgs>> {
         let (name, mut node) = target::take_address(self.name, &self.direct.node())?;
         let names_kubernetes = name.is_some() || self.kube.is_set() || self.is_for_all_namespaces;
         if node.endpoint.is_some() {
@@ -30,7 +39,7 @@ impl Subject<'_> {
             ensure_not_blank(&node)?;
             return Ok(Some(node));
         }
-        if names_kubernetes || program != "raftery" {
+        if names_kubernetes || program() != "raftery" {
             return Ok(None);
         }
         let Some((_, list)) = variable() else {
@@ -41,9 +50,9 @@ impl Subject<'_> {
     }
 
     /// Adds the other way to an error from Kubernetes, unless the user has asked for Kubernetes.
-    pub(crate) fn advise(&self, error: anyhow::Error, program: &str) -> anyhow::Error {
+    pub(crate) fn advise(&self, error: anyhow::Error) -> anyhow::Error {
         let is_named = self.name.is_some() || self.kube.is_set() || self.is_for_all_namespaces;
-        if is_named || program != "raftery" || error.is::<std::io::Error>() {
+        if is_named || program() != "raftery" || error.is::<std::io::Error>() {
             return error;
         }
         let value = variable().map_or("URL".to_owned(), |(name, _)| format!("\"${name}\""));

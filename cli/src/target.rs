@@ -1,10 +1,14 @@
 //! Turns the arguments into the members that a command can use: endpoints, or the pods of a RaftCluster.
 
-use anyhow::{Result, ensure};
+use std::cell::Cell;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Advice, CLIENT_PORT, Connection, Endpoint, Members, Purpose, User};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::args::{KubeArgs, NodeArgs, TargetArgs};
 use crate::cluster::pods::Pods;
@@ -13,7 +17,7 @@ use crate::progress::Progress;
 pub(crate) const NOT_BOTH: &str = "name either a RaftCluster or --endpoint, not both";
 pub(crate) const ADVICE: Advice = Advice {
     unreachable: "check that --endpoint or $ETCDCTL_ENDPOINTS is the client URL of a running member. \
-                  For a RaftCluster, give its name as the first argument",
+                  For a RaftCluster, use --cluster NAME",
     with_tls: "check --cacert, --cert and --key, and that the port has TLS",
     without_tls: "check that this is a client port. A port with TLS needs https://, --cacert, --cert and --key",
 };
@@ -23,41 +27,50 @@ pub(crate) struct Target {
     members: Addresses,
     purpose: Purpose,
     user: Option<User>,
+    /// Set for the commands that mirror etcdctl. They also log in before their first request.
+    pub(crate) dial_timeout: Option<Duration>,
+    /// A connection that has timed out may succeed later, unlike one that was refused.
+    pub(crate) has_timed_out: Cell<bool>,
 }
 
 /// Members are addressed by their position. The preferred one comes first, and there is at least one.
 pub(crate) enum Addresses {
-    Endpoints(Vec<Endpoint>),
+    Endpoints(Vec<Endpoint>, Advice),
     Pods(Box<Pods>),
 }
 
 impl Target {
+    pub(crate) fn new(members: Addresses, purpose: Purpose, user: Option<User>) -> Self {
+        Self {
+            members,
+            purpose,
+            user,
+            dial_timeout: None,
+            has_timed_out: Cell::new(false),
+        }
+    }
+
     pub(crate) async fn find(
         args: &TargetArgs,
         user: Option<User>,
         purpose: Purpose,
-        program: &'static str,
         progress: &Progress,
     ) -> Result<Self> {
         let members = match args.cluster()? {
             Some(name) => {
                 let (kube, node) = (&args.kube, &args.node);
-                let pods = Pods::find(Some(&name), kube, node, purpose, program, progress).await?;
+                let pods = Pods::find(Some(&name), kube, node, purpose, progress).await?;
                 Addresses::Pods(Box::new(pods))
             }
-            None => Addresses::Endpoints(endpoints(&args.node)?),
+            None => Addresses::Endpoints(endpoints(&args.node)?, ADVICE),
         };
-        Ok(Self {
-            members,
-            purpose,
-            user,
-        })
+        Ok(Self::new(members, purpose, user))
     }
 
     /// Leaves out all members of a RaftCluster except the one with this pod or ID.
     pub(crate) async fn keep_only(&mut self, member: &str) -> Result<()> {
         match &mut self.members {
-            Addresses::Endpoints(_) => Ok(()),
+            Addresses::Endpoints(..) => Ok(()),
             Addresses::Pods(pods) => pods.keep_only(member).await,
         }
     }
@@ -65,7 +78,7 @@ impl Target {
     /// Returns `NAMESPACE/NAME` if a RaftCluster was named.
     pub(crate) fn raft_cluster(&self) -> Option<String> {
         match &self.members {
-            Addresses::Endpoints(_) => None,
+            Addresses::Endpoints(..) => None,
             Addresses::Pods(pods) => Some(pods.raft_cluster()),
         }
     }
@@ -73,9 +86,17 @@ impl Target {
     /// Returns a connection to a member that has the service. The error names the member.
     async fn open(&self, member: usize) -> Result<Connection, String> {
         let greet = async |stream, to: &Endpoint| to.greet(stream, self.purpose).await;
-        let opened = match self.members.reach(member, greet).await {
-            Ok(connection) => connection.log_in_if_denied(self.purpose, self.user()).await,
-            Err(error) => Err(error),
+        let opened = self.members.reach(member, greet);
+        let opened = match self.dial_timeout {
+            Some(limit) => timeout(limit, opened).await.unwrap_or_else(|_| {
+                self.has_timed_out.set(true);
+                let advice = "check that it is running and reachable, or raise --dial-timeout";
+                Err(anyhow!("no connection within {limit:?}; {advice}"))
+            }),
+            None => match opened.await {
+                Ok(connection) => connection.log_in_if_denied(self.purpose, self.user()).await,
+                Err(error) => Err(error),
+            },
         };
         let name = self.name(member);
         match (opened, self.purpose) {
@@ -105,6 +126,10 @@ impl Members for Target {
         self.user.as_ref()
     }
 
+    fn logs_in_first(&self) -> bool {
+        self.dial_timeout.is_some()
+    }
+
     fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>> {
         self.open(member).boxed_local()
     }
@@ -113,14 +138,14 @@ impl Members for Target {
 impl Addresses {
     pub(crate) fn count(&self) -> usize {
         match self {
-            Self::Endpoints(all) => all.len(),
+            Self::Endpoints(all, _) => all.len(),
             Self::Pods(pods) => pods.count(),
         }
     }
 
     pub(crate) fn name(&self, member: usize) -> String {
         match self {
-            Self::Endpoints(all) => all[member].name(),
+            Self::Endpoints(all, _) => all[member].name(),
             Self::Pods(pods) => format!("pod {}", pods.name(member)),
         }
     }
@@ -131,18 +156,8 @@ impl Addresses {
         member: usize,
         open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
     ) -> Result<T> {
-        self.reach_with(member, &ADVICE, open).await
-    }
-
-    /// Like [`Self::reach`], with other advice for endpoints.
-    pub(crate) async fn reach_with<T>(
-        &self,
-        member: usize,
-        advice: &Advice,
-        open: impl AsyncFn(TcpStream, &Endpoint) -> Result<T>,
-    ) -> Result<T> {
         match self {
-            Self::Endpoints(all) => {
+            Self::Endpoints(all, advice) => {
                 let to = &all[member];
                 to.reach(advice, async |it| open(it, to).await).await
             }
@@ -194,11 +209,12 @@ pub(crate) fn names_endpoints(args: &NodeArgs) -> bool {
 
 fn endpoints_with(args: &NodeArgs, variable: Option<&str>) -> Result<Vec<Endpoint>> {
     let list = args.endpoint.as_deref().or(variable).unwrap_or_default();
-    let named = Endpoint::parse_list(list, &args.files())?;
-    match named.is_empty() {
-        true => Endpoint::parse_list(&format!("127.0.0.1:{CLIENT_PORT}"), &args.files()),
-        false => Ok(named),
+    let mut named = Vec::from_iter(list.split(',').map(str::trim).filter(|it| !it.is_empty()));
+    let local = format!("127.0.0.1:{CLIENT_PORT}");
+    if named.is_empty() {
+        named.push(&local);
     }
+    named.into_iter().map(|it| args.endpoint_at(it)).collect()
 }
 
 #[cfg(test)]

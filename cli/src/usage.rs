@@ -10,27 +10,17 @@ use crate::args::UsageArgs;
 use crate::progress::Progress;
 use crate::{console, output};
 
-pub(crate) async fn run(mut args: UsageArgs, program: &'static str) -> Result<()> {
-    if args.prefix.is_none() {
-        // Neither a RaftCluster nor an address looks like this.
-        let is_prefix =
-            |it: &mut String| it.starts_with('/') || (it.ends_with('/') && !it.contains(':'));
-        args.prefix = args.subject.name.take_if(is_prefix).map(Into::into);
-    }
-    let cluster = console::find(&args.subject, None, program).await?;
+pub(crate) async fn run(args: &UsageArgs) -> Result<()> {
+    let cluster = console::find(&args.subject, None).await?;
     let prefix = args.prefix.as_ref().map(|it| unescape_key(it.as_bytes()));
-    let listing = Progress::during(async |progress| {
-        progress.wait("Measuring the size of the keys");
-        raftery_console::usage(cluster, prefix.as_deref()).await
-    })
-    .await;
+    let listing = raftery_console::usage(cluster, prefix.as_deref());
+    let listing = Progress::waiting("Measuring the size of the keys", listing).await;
     output::print(args.output, &listing?, table)
 }
 
 fn table(listing: &Listing) -> String {
     let row = |name: String, size: &Size| {
-        let [live, total] =
-            [size.live_bytes, size.total_bytes].map(|it| output::format_bytes(it.cast_signed()));
+        let [live, total] = [size.live_bytes, size.total_bytes].map(output::format_bytes);
         vec![
             name,
             size.keys.to_string(),

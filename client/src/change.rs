@@ -47,8 +47,14 @@ impl ChangeKind {
     }
 }
 
-/// Recognizes Kubernetes' protobuf and JSON, unless the API server encrypts them.
-fn is_terminating(value: &[u8]) -> bool {
+/// Returns true for the key of a Kubernetes object whose deletion also deletes other objects.
+pub fn is_namespace_or_crd(key: &[u8]) -> bool {
+    let resource = key.rsplit(|byte| *byte == b'/').nth(1);
+    resource.is_some_and(|it| it == b"namespaces" || it == b"customresourcedefinitions")
+}
+
+/// Returns true for a Kubernetes object with a `deletionTimestamp`, unless the API server encrypts or compresses it.
+pub fn is_terminating(value: &[u8]) -> bool {
     /// The fields `Unknown.raw`, `metadata` and `ObjectMeta.deletionTimestamp`.
     const PATH: [u32; 3] = [2, 1, 9];
     match value.strip_prefix(b"k8s\0") {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
-use raftery_proto::QUARANTINED;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{AuthStatusRequest, StatusRequest};
 use raftery_proto::imports::StepRequest;
 use raftery_proto::imports::import_client::ImportClient;
+use raftery_proto::{Failure, QUARANTINED};
 use raftery_tls::{Http, Tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -167,9 +167,7 @@ impl Connection {
             }
         }
         self.token = match user.log_in(self.channel.clone()).await {
-            Err(status) if status.message().contains("authentication is not enabled") => {
-                Token::default()
-            }
+            Err(status) if Failure::of(&status) == Failure::AuthDisabled => Token::default(),
             token => token?,
         };
         call(self.authorized()).await
@@ -178,7 +176,7 @@ impl Connection {
     /// A new token does not help a user who is logged in but lacks the permission.
     fn needs_login(&self, status: &Status) -> bool {
         is_denial(status)
-            && !(self.token.is_set() && status.message().ends_with("permission denied"))
+            && !(self.token.is_set() && Failure::of(status) == Failure::PermissionDenied)
     }
 
     /// Returns the channel with the present token. A denied call on it causes no login.

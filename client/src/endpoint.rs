@@ -59,8 +59,13 @@ impl Endpoint {
 
     /// Checks an address, and loads the certificates for it.
     pub fn parse(address: &str, files: &TlsFiles) -> Result<Self> {
+        Self::parse_with(address, files, false)
+    }
+
+    /// Like [`Endpoint::parse`]. With `skips_verification`, any certificate of the server is accepted.
+    pub fn parse_with(address: &str, files: &TlsFiles, skips_verification: bool) -> Result<Self> {
         let url = parse_url(address, files)?;
-        let tls = (url.scheme_str() == Some("https")).then(|| files.load());
+        let tls = (url.scheme_str() == Some("https")).then(|| files.load(skips_verification));
         Ok(Self {
             url,
             tls: tls.transpose()?,
@@ -126,11 +131,14 @@ impl TlsFiles {
         }
     }
 
-    fn load(&self) -> Result<Tls> {
-        let authorities = self.cacert.clone().map(Source::File);
+    fn load(&self, skips_verification: bool) -> Result<Tls> {
+        let trust = match self.cacert.clone().map(Source::File) {
+            _ if skips_verification => Trust::Anyone,
+            authorities => authorities.map_or(Trust::System, Trust::Authorities),
+        };
         Ok(Tls::new(Settings {
             identity: self.identity()?,
-            trust: authorities.map_or(Trust::System, Trust::Authorities),
+            trust,
             ..Settings::default()
         })?)
     }

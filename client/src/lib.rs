@@ -8,8 +8,8 @@
 //!
 //! [`replay`] returns the past changes of a [`Selection`] of keys, and a [`Summary`] condenses them.
 //!
-//! Everywhere, the code `Unavailable` means that another member may do better. [`Link`] decides which failures get
-//! it, and [`try_each`] acts on it. The futures of this crate stay on one thread.
+//! Everywhere, the code `Unavailable` means that another member may do better. [`Link`] gives it to each
+//! transient [`Failure`], and [`Session::call_while`] acts on it. The futures of this crate stay on one thread.
 
 mod change;
 mod connection;
@@ -32,13 +32,15 @@ mod summary;
 #[cfg(test)]
 mod summary_test;
 
-pub use self::change::{Change, ChangeKind};
+pub use raftery_proto::Failure;
+
+pub use self::change::{Change, ChangeKind, is_namespace_or_crd, is_terminating};
 pub use self::connection::{Authorized, Connection, MESSAGE_BYTES_MAX, Purpose, describe};
 pub use self::endpoint::{Advice, CLIENT_PORT, Endpoint, TlsFiles};
 pub use self::fields::field_bytes;
 pub use self::http::HttpConnection;
 pub use self::link::{Link, is_transient};
-pub use self::login::{Token, User, is_denial};
+pub use self::login::{Token, User, describe_denial, is_denial};
 pub use self::members::{Endpoints, Members, try_each};
 pub use self::replay::{replay, replay_pairs, watch_in_fragments};
 pub use self::revisions::{RevisionTimes, Revisions, compact_revision, is_compacted};

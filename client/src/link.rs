@@ -4,11 +4,11 @@ use std::cell::RefCell;
 use std::error::Error;
 use std::time::Duration;
 
+use raftery_proto::Failure;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::connection::{Connection, describe};
-use crate::login::is_denial;
 
 /// A connection that is opened at the first call, and again after it has broken. Calls may overlap.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Link {
     }
 
     /// Makes one attempt, whose `limit` counts after `connect`. A failure of the member has the code `Unavailable`,
-    /// and either its `name` or the error of `connect`.
+    /// keeps its [`Failure`], and contains either the `name` or the error of `connect`.
     pub async fn call<T>(
         &self,
         name: impl Fn() -> String,
@@ -32,37 +32,29 @@ impl Link {
         let known = self.0.borrow().clone();
         let mut connection = match known {
             Some(connection) => connection,
-            None => connect().await.map_err(Status::unavailable)?,
+            None => (connect().await)
+                .map_err(|it| Failure::Unreachable.mark(Status::unavailable(it)))?,
         };
-        let failed = |cause: String| Err(Status::unavailable(format!("{}: {cause}", name())));
+        let failed = |failure: Failure, cause: String| {
+            Err(failure.mark(Status::unavailable(format!("{}: {cause}", name()))))
+        };
         let (is_intact, answer) = match timeout(limit, call(&mut connection)).await {
             Ok(Err(status)) if is_transient(&status) => {
-                (status.source().is_none(), failed(describe(&status)))
+                let answer = failed(Failure::of(&status), describe(&status));
+                (status.source().is_none(), answer)
             }
             Ok(answer) => (true, answer),
-            Err(_) => (
-                false,
-                failed(format!("no answer within {} s", limit.as_secs_f32())),
-            ),
+            Err(_) => {
+                let cause = format!("no answer within {} s", limit.as_secs_f32());
+                (false, failed(Failure::TimedOut, cause))
+            }
         };
         self.0.replace(is_intact.then_some(connection));
         answer
     }
 }
 
-/// Returns true if another member, or a later attempt, may succeed. etcd sends some errors of leader changes and of
-/// load with the code Unknown.
+/// Returns true if another member, or a later attempt, may succeed.
 pub fn is_transient(status: &Status) -> bool {
-    let has_code = matches!(
-        status.code(),
-        Code::Unavailable
-            | Code::Unknown
-            | Code::Internal
-            | Code::Cancelled
-            | Code::DeadlineExceeded
-            | Code::ResourceExhausted
-    );
-    status.source().is_some()
-        || (has_code && !is_denial(status))
-        || status.message().contains("learner")
+    Failure::of(status).is_transient()
 }

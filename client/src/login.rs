@@ -6,6 +6,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb::AuthenticateRequest;
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use tonic::metadata::AsciiMetadataValue;
@@ -13,16 +14,8 @@ use tonic::service::Interceptor;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-/// The refusals whose codes don't show that a login is needed. etcd sends some with the code Unknown.
-const DENIALS: [&str; 7] = [
-    "user name is empty",
-    "user name not found",
-    "user not found",
-    "permission denied",
-    "invalid auth token",
-    "revision of auth store is old",
-    "revision in header is old",
-];
+const ROOT_ADVICE: &str = ". This needs a user with the role root: name one with --user, or present its \
+                           certificate with --cert and --key";
 
 /// A name with its password.
 ///
@@ -93,11 +86,15 @@ impl Token {
             Code::InvalidArgument | Code::FailedPrecondition | Code::Unknown
                 if status.source().is_none() =>
             {
-                Status::unauthenticated(format!(
+                let refusal = Status::unauthenticated(format!(
                     "cannot log in: {}. Check --user and --password, and $ETCDCTL_USER and \
                      $ETCDCTL_PASSWORD",
                     status.message()
-                ))
+                ));
+                match Failure::of(&status) {
+                    Failure::AuthDisabled => Failure::AuthDisabled.mark(refusal),
+                    _ => refusal,
+                }
             }
             _ => status,
         })?;
@@ -123,22 +120,19 @@ impl Interceptor for Token {
 
 /// Returns true if the server has refused a call because of who made it.
 pub fn is_denial(status: &Status) -> bool {
-    let has_code = matches!(
-        status.code(),
-        Code::PermissionDenied | Code::Unauthenticated
-    );
-    let has_text = DENIALS.iter().any(|text| status.message().ends_with(text));
-    status.source().is_none() && (has_code || has_text)
+    Failure::of(status).is_denial()
+}
+
+/// Describes a denial of a call that does not need the role root. `permission` continues "a user who may".
+pub fn describe_denial(status: &Status, permission: &str) -> String {
+    let cause = status.message().trim_end_matches(ROOT_ADVICE);
+    format!("{cause}. Use --user, or --cert and --key, for a user who may {permission}")
 }
 
 /// Adds advice to a denial.
 pub(crate) fn with_advice(status: Status) -> Status {
     match is_denial(&status) {
-        true => Status::permission_denied(format!(
-            "{}. This needs a user with the role root: name one with --user, or present its \
-             certificate with --cert and --key",
-            status.message()
-        )),
+        true => Status::permission_denied(format!("{}{ROOT_ADVICE}", status.message())),
         false => status,
     }
 }

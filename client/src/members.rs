@@ -16,6 +16,10 @@ pub trait Members {
     fn name(&self, member: usize) -> String;
     /// Returns the user who logs in when a call is denied.
     fn user(&self) -> Option<&User>;
+    /// Returns true if that user logs in before the first call, as in etcdctl. Denials then get no advice.
+    fn logs_in_first(&self) -> bool {
+        false
+    }
     /// Connects to a member. The error names it.
     fn connect(&self, member: usize) -> LocalBoxFuture<'_, Result<Connection, String>>;
 }

@@ -10,6 +10,7 @@ use http_body_util::BodyExt;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use raftery_proto::failure::COMPACTED;
 use raftery_proto::mvccpb::{Event, KeyValue};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -153,9 +154,7 @@ impl Watch {
             let response = response?.ok_or_else(|| Status::unavailable("the watch has ended"))?;
             let watch_id = response.watch_id;
             if response.compact_revision > 0 {
-                return Err(Status::out_of_range(
-                    "the required revision has been compacted",
-                ));
+                return Err(Status::out_of_range(COMPACTED));
             } else if response.canceled {
                 if response.created || watch_id == WATCH_ID {
                     return Err(Status::unknown(response.cancel_reason));

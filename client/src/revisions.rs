@@ -4,6 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
@@ -98,7 +99,7 @@ pub(crate) async fn lineage(channel: &Authorized) -> Result<Option<u64>, Status>
 
 /// Returns true if a read or a replay has failed because its revision is compacted.
 pub fn is_compacted(status: &Status) -> bool {
-    status.message().ends_with("has been compacted")
+    Failure::of(status) == Failure::Compacted
 }
 
 /// Returns the compact revision if it is above `known`, and otherwise `known`. `key` is any readable key.

@@ -1,6 +1,7 @@
 //! Selects keys by prefixes and glob patterns.
 
 use std::fmt::Write;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use regex::bytes::Regex;
 pub struct Selection {
     prefixes: Vec<Vec<u8>>,
     patterns: Vec<Pattern>,
+    /// For each prefix, the first noted key that continues it with a slash, and the first that continues it otherwise.
+    examples: Arc<[[OnceLock<Vec<u8>>; 2]]>,
 }
 
 /// A range of keys, as etcd's requests name it.
@@ -50,7 +53,12 @@ impl Selection {
             Pattern::parse(text).with_context(|| format!("cannot use the pattern '{text}'"))
         };
         let patterns = patterns.iter().map(parse).collect::<Result<_>>()?;
-        Ok(Self { prefixes, patterns })
+        let examples = prefixes.iter().map(|_| Default::default()).collect();
+        Ok(Self {
+            prefixes,
+            patterns,
+            examples,
+        })
     }
 
     /// Selects the keys with one prefix.
@@ -58,6 +66,7 @@ impl Selection {
         Self {
             prefixes: vec![prefix.to_vec()],
             patterns: Vec::new(),
+            examples: Arc::new([[OnceLock::new(), OnceLock::new()]]),
         }
     }
 
@@ -77,6 +86,27 @@ impl Selection {
         !key.is_empty()
             && (self.prefixes.iter().any(|it| key.starts_with(it))
                 || self.patterns.iter().any(matches))
+    }
+
+    /// Notes a key for [`Selection::neighbour_warning`]. Clones share their notes.
+    pub fn note(&self, key: &[u8]) {
+        for (prefix, examples) in self.prefixes.iter().zip(self.examples.iter()) {
+            if let Some([next, ..]) = key.strip_prefix(&prefix[..]) {
+                examples[usize::from(*next != b'/')].get_or_init(|| key.to_vec());
+            }
+        }
+    }
+
+    /// Returns a warning if the noted keys show that a prefix such as `/shop` selects both `/shop/` and `/shop2/`.
+    pub fn neighbour_warning(&self) -> Option<String> {
+        let mut all = self.prefixes.iter().zip(self.examples.iter());
+        all.find_map(|(prefix, [own, other])| {
+            let (_, other) = own.get().zip(other.get())?;
+            let (text, other) = (prefix.escape_ascii(), other.escape_ascii());
+            (*prefix.last()? != b'/').then(|| {
+                format!("Warning: the prefix {text} also selects {other}. To select only {text}/, end the prefix with a slash.")
+            })
+        })
     }
 
     /// Returns one or more disjoint ranges in ascending order. With patterns, they also cover other keys.
@@ -236,6 +266,26 @@ mod tests {
             }
         }
         assert!(pattern(r"\xff*").unwrap().contains(b"\xff\xfe"));
+    }
+
+    #[test]
+    fn a_prefix_without_its_slash_warns_of_a_neighbour() {
+        for (prefix, keys, warns) in [
+            ("/shop", "/shop/a /shop2/a", true),
+            ("/shop", "/shop-test /shop/a", true),
+            ("/shop", "/shop /shop/a /other", false),
+            ("/sh", "/shop/a /shop2/a", false),
+            ("/shop/", "/shop//a /shop/a", false),
+            ("", "/a b", false),
+        ] {
+            let selection = Selection::of_prefix(prefix.as_bytes());
+            keys.split(' ').for_each(|it| selection.note(it.as_bytes()));
+            assert_eq!(
+                selection.neighbour_warning().is_some(),
+                warns,
+                "{prefix}: {keys}"
+            );
+        }
     }
 
     #[test]

@@ -80,8 +80,12 @@ impl Session {
         limit: Duration,
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        self.attempt(limit, async |it| it.call(self.members.user(), call).await)
-            .await
+        let user = self.members.user();
+        let attempt = self.attempt(limit, async |it| match self.members.logs_in_first() {
+            true => it.call_as(user, call).await,
+            false => it.call(user, call).await,
+        });
+        attempt.await
     }
 
     /// Tries each member once, and goes on for `patience`.
@@ -92,15 +96,29 @@ impl Session {
         call: impl AsyncFn(Authorized) -> Result<T, Status>,
     ) -> Result<T, Status> {
         let give_up_at = Instant::now() + patience;
-        let attempt = async |_| self.try_once(limit, &call).await;
-        let mut attempts = self.members.count();
+        let is_patient = |_: &Status| Instant::now() < give_up_at;
+        self.call_while(limit, is_patient, call).await
+    }
+
+    /// Tries each member once, and then goes on while `is_patient`, which sees each transient failure.
+    pub async fn call_while<T>(
+        &self,
+        limit: Duration,
+        mut is_patient: impl FnMut(&Status) -> bool,
+        call: impl AsyncFn(Authorized) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let mut untried = self.members.count();
         loop {
-            let answer = try_each(0..attempts, |_| {}, &attempt).await;
-            if !is_unavailable(&answer) || Instant::now() >= give_up_at {
-                return answer;
+            let status = match self.try_once(limit, &call).await {
+                Err(status) if status.code() == Code::Unavailable => status,
+                answer => return answer,
+            };
+            untried = untried.saturating_sub(1);
+            match (is_patient(&status), untried) {
+                (false, 0) => return Err(status),
+                (true, 0) => sleep(RETRY_AFTER).await,
+                _ => {}
             }
-            sleep(RETRY_AFTER).await;
-            attempts = 1;
         }
     }
 
@@ -135,15 +153,11 @@ impl Session {
         let connect = async || self.members.connect(member).await;
         // Without the box, the futures of callers nest deeper than the compiler allows.
         let answer = Box::pin(link.call(name, connect, limit, call)).await;
-        if self.turn.get() == turn && is_unavailable(&answer) {
+        if self.turn.get() == turn && matches!(&answer, Err(it) if it.code() == Code::Unavailable) {
             self.leave_member();
         }
         answer
     }
-}
-
-fn is_unavailable<T>(answer: &Result<T, Status>) -> bool {
-    matches!(answer, Err(status) if status.code() == Code::Unavailable)
 }
 
 fn failure(what: &str, status: &Status) -> anyhow::Error {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use crate::change::{Change, ChangeKind};
+use crate::change::{Change, ChangeKind, is_namespace_or_crd};
 
 /// A mass delete removes at least so many keys.
 const MASS_KEYS: u64 = 10;
@@ -15,6 +15,10 @@ const BURST_MS: i64 = 5_000;
 const PUTS_BETWEEN_MAX: u64 = 20;
 /// While a Kubernetes object is terminating, a series outlasts so many more puts and new keys.
 const TERMINATING_SLACK: (u64, u64) = (1_000, 100);
+/// Enough for the deletes of a series that is no mass delete, and for the puts between them.
+const PARTS_MAX: usize = 20;
+/// Other programs also have keys below `namespaces/`, so a guess needs the default prefix of kube-apiserver.
+const REGISTRY: &[u8] = b"/registry/";
 const TRACKED_KEYS_MAX: usize = 16_384;
 const PREFIX_BYTES_MAX: usize = 256;
 
@@ -38,7 +42,7 @@ pub struct Period {
     /// The start that all changed keys share, up to 256 bytes.
     pub common_prefix: Vec<u8>,
     /// Ten or more keys were deleted in close succession, and were not replaced by new ones, or a Kubernetes namespace
-    /// was deleted.
+    /// or CRD was deleted.
     pub is_mass_delete: bool,
     /// Keys were written and then deleted within a mass delete, so a rewind does not bring back their last values.
     pub has_lost_puts: bool,
@@ -53,6 +57,7 @@ pub struct Summary {
     width: i64,
     step: Option<Step>,
     series: Option<Series>,
+    teardown: Option<Teardown>,
 }
 
 /// The revision whose changes are arriving.
@@ -61,8 +66,21 @@ struct Step {
     period: Period,
     /// The kinds of its first changes, with the hashes of their keys.
     keys: Vec<(ChangeKind, u64)>,
-    /// The hash of the key, if the revision updates a terminating namespace.
+    /// The hash of the key, if the revision updates a terminating namespace or CRD.
     namespace: Option<u64>,
+    /// The same for any other update of a namespace or CRD. An encrypted value may hide a `deletionTimestamp`.
+    suspect: Option<u64>,
+}
+
+/// The changes since an update of a namespace or CRD. If that object is deleted next, the update began its deletion.
+#[derive(Clone, Debug, Default)]
+struct Teardown {
+    /// All periods before the update.
+    before: Vec<Period>,
+    period: Option<Period>,
+    /// The hashes of the updated namespaces and CRDs that still exist, and the number of their updates.
+    suspects: HashSet<u64>,
+    updates: u64,
 }
 
 /// Deletes that follow each other closely.
@@ -72,18 +90,21 @@ struct Series {
     period: Option<Period>,
     /// The puts since then.
     tail: Option<Period>,
+    /// The beginning of `period`, with each revision that deletes keys as a part of its own.
+    parts: Vec<Period>,
     /// Each of its revisions is a mass delete by itself.
     is_bulk: bool,
     /// The number of new keys, without the Events that Kubernetes creates for terminating objects.
     replacements: u64,
     terminating: HashSet<u64>,
     written: HashSet<u64>,
-    /// The hash of the key of its first terminating namespace.
+    /// The hash of the key of its first terminating namespace or CRD.
     namespace: Option<u64>,
 }
 
 impl Summary {
-    /// At most a third of the periods are mass deletes. If there are more, the largest ones are marked.
+    /// At most a third of the periods are mass deletes. If there are more, the largest ones are marked. Within that
+    /// limit, a revision that deletes several keys also gets a period of its own.
     pub fn new(periods_max: usize) -> Self {
         Self {
             periods: Vec::new(),
@@ -91,6 +112,7 @@ impl Summary {
             width: 0,
             step: None,
             series: None,
+            teardown: None,
         }
     }
 
@@ -110,10 +132,13 @@ impl Summary {
             }
             Some(_) | None => {
                 self.end_step();
+                let has_kind = |kind| change.kind == kind && is_namespace_or_crd(&change.key);
+                let is_suspect = has_kind(ChangeKind::Updated) && change.key.starts_with(REGISTRY);
                 self.step = Some(Step {
                     period,
                     keys: vec![key],
-                    namespace: is_terminating_namespace(change).then_some(key.1),
+                    namespace: has_kind(ChangeKind::Terminating).then_some(key.1),
+                    suspect: is_suspect.then_some(key.1),
                 });
             }
         }
@@ -123,11 +148,17 @@ impl Summary {
     pub fn finish(mut self) -> Vec<Period> {
         self.end_step();
         self.end_series();
+        for period in &mut self.periods {
+            period.is_mass_delete &= !period.is_small();
+        }
         self.periods
     }
 
     fn end_step(&mut self) {
         let Some(step) = self.step.take() else { return };
+        if self.ends_teardown(&step) {
+            return;
+        }
         if self
             .series
             .as_ref()
@@ -142,9 +173,59 @@ impl Summary {
         }
     }
 
+    /// Returns true if the step deletes a suspect. All changes since its update then become one mass delete.
+    fn ends_teardown(&mut self, step: &Step) -> bool {
+        self.teardown
+            .take_if(|it| it.suspects.is_empty() || !it.continues_with(step));
+        if self.teardown.is_none() && step.suspect.is_some() {
+            let mut before = self.clone();
+            before.end_series();
+            self.teardown = Some(Teardown {
+                before: before.periods,
+                ..Teardown::default()
+            });
+        }
+        let Some(teardown) = &mut self.teardown else {
+            return false;
+        };
+        teardown.suspects.extend(step.suspect);
+        teardown.updates += u64::from(step.suspect.is_some());
+        let mut period = step.period.clone().after(teardown.period.take());
+        teardown.period = Some(period.clone());
+        // The API server deletes one key in each revision.
+        let is_deleted = match step.keys[..] {
+            [(ChangeKind::Deleted, key)] => teardown.suspects.remove(&key),
+            _ => false,
+        };
+        if is_deleted {
+            self.periods.clone_from(&teardown.before);
+            (self.series, period.is_mass_delete) = (None, true);
+            self.push(period);
+        }
+        is_deleted
+    }
+
     fn end_series(&mut self) {
-        let Series { period, tail, .. } = self.series.take().unwrap_or_default();
-        for period in period.into_iter().chain(tail) {
+        let Series {
+            period,
+            tail,
+            mut parts,
+            ..
+        } = self.series.take().unwrap_or_default();
+        // The mark keeps a part from being merged, and `finish` removes it.
+        for part in &mut parts {
+            part.is_mass_delete = part.is_small() && part.deleted > 1;
+        }
+        let is_split = |whole: &Period| {
+            let end = parts.last().map(|it| it.last_revision);
+            !whole.is_mass_delete
+                && end == Some(whole.last_revision)
+                && parts.iter().any(|it| it.is_mass_delete)
+        };
+        if !period.as_ref().is_some_and(is_split) {
+            parts = Vec::from_iter(period);
+        }
+        for period in parts.into_iter().chain(tail) {
             self.push(period);
         }
     }
@@ -162,7 +243,9 @@ impl Summary {
         periods.push(period);
         let marked = Vec::from_iter(periods.iter_mut().filter(|it| it.is_mass_delete));
         if marked.len() > self.periods_max / 3
-            && let Some(smallest) = marked.into_iter().min_by_key(|it| it.deleted)
+            && let Some(smallest) = marked
+                .into_iter()
+                .min_by_key(|it| (!it.is_small(), it.deleted))
         {
             smallest.is_mass_delete = false;
         }
@@ -178,9 +261,19 @@ impl Summary {
     }
 }
 
-fn is_terminating_namespace(change: &Change) -> bool {
-    let resource = || change.key.rsplit(|byte| *byte == b'/').nth(1);
-    change.kind == ChangeKind::Terminating && resource().is_some_and(|it| it == b"namespaces")
+impl Teardown {
+    fn continues_with(&self, step: &Step) -> bool {
+        // Kubernetes deletes the first objects within seconds, and before it updates a namespace again.
+        let is_stale = |period: &Period| {
+            let times = period.from_unix_ms.zip(step.period.from_unix_ms);
+            let is_repeated = step.suspect.is_some() && period.updated > self.updates;
+            period.deleted == 0 && (is_repeated || times.is_some_and(|(a, b)| b - a > PAUSE_MS_MAX))
+        };
+        // Readable values need no guess, and a terminating namespace or CRD admits no new objects.
+        step.namespace.is_none()
+            && step.count(ChangeKind::Created) == 0
+            && !self.period.as_ref().is_some_and(is_stale)
+    }
 }
 
 impl Step {
@@ -263,6 +356,10 @@ impl Series {
             }
         }
         let deletes = step.deletes();
+        if deletes && self.parts.len() < PARTS_MAX {
+            self.parts.extend(self.tail.clone());
+            self.parts.push(step.period.clone());
+        }
         let tail = step.period.after(self.tail.take());
         if deletes {
             let mut period = tail.after(self.period.take());
@@ -279,6 +376,11 @@ impl Period {
     /// Returns the revision just before this period, to which a rewind undoes it.
     pub fn rewind_revision(&self) -> i64 {
         self.first_revision - 1
+    }
+
+    /// Returns true for one revision that deletes too few keys to be a mass delete.
+    fn is_small(&self) -> bool {
+        self.first_revision == self.last_revision && self.deleted < MASS_KEYS
     }
 
     fn of(change: &Change) -> Self {

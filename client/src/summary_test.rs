@@ -29,8 +29,12 @@ impl Story {
     }
 
     fn namespace(&mut self, kind: ChangeKind) -> &mut Self {
+        self.key(kind, "/registry/namespaces/shop")
+    }
+
+    fn key(&mut self, kind: ChangeKind, key: &'static str) -> &mut Self {
         self.at_once(kind, 0..1);
-        self.changes.last_mut().unwrap().key = "/registry/namespaces/shop".into();
+        self.changes.last_mut().unwrap().key = key.into();
         self
     }
 
@@ -151,5 +155,76 @@ fn the_largest_mass_deletes_stay_marked() {
     assert_eq!(
         story.mass_deletes(),
         [(1, 500, false), (99, 58, false), (101, 59, false)]
+    );
+}
+
+#[test]
+fn a_crd_is_deleted_like_a_namespace() {
+    let crd = "/registry/apiextensions.k8s.io/customresourcedefinitions/a.example.com";
+    // An encrypted value shows only an update.
+    for kind in [Terminating, Updated] {
+        let mut story = Story::default();
+        story
+            .key(Created, crd)
+            .key(Updated, crd)
+            .each(Created, 0..3);
+        story.key(kind, crd).key(kind, crd).each(Deleted, 0..3);
+        story.key(kind, crd).key(Deleted, crd);
+        assert_eq!(story.mass_deletes(), [(5, 4, false)], "{kind:?}");
+    }
+}
+
+#[test]
+fn an_encrypted_deletion_begins_with_the_right_update() {
+    // An earlier update of the namespace is followed by a new object, an updated object, or a pause.
+    for (kind, pause_ms) in [(Created, 0), (Updated, 0), (Leased, 600_000)] {
+        let mut story = Story {
+            unix_ms: Some(0),
+            ..Story::default()
+        };
+        story
+            .each(Created, 0..30)
+            .namespace(Updated)
+            .each(kind, 30..31);
+        story.unix_ms = Some(pause_ms);
+        story
+            .namespace(Updated)
+            .each(Updated, 0..30)
+            .each(Deleted, 0..30);
+        story.namespace(Updated).namespace(Deleted);
+        assert_eq!(story.mass_deletes(), [(32, 31, false)], "{kind:?}");
+    }
+}
+
+#[test]
+fn other_updates_of_namespaces_begin_no_deletion() {
+    let [mut kept, mut foreign] = [(); 2].map(|()| Story::default());
+    kept.namespace(Updated)
+        .each(Updated, 0..5)
+        .each(Deleted, 0..12);
+    assert_eq!(kept.mass_deletes(), [(6, 12, false)]);
+    let key = "/app/namespaces/a";
+    assert_eq!(
+        foreign.key(Updated, key).key(Deleted, key).mass_deletes(),
+        []
+    );
+}
+
+#[test]
+fn a_small_range_delete_has_its_own_period() {
+    let mut story = Story::default();
+    for key in 0..100 {
+        story.each(Leased, key..key + 1).each(Deleted, key..key + 1);
+        if key == 49 {
+            story.at_once(Deleted, 200..202).each(Deleted, 204..205);
+        }
+    }
+    assert_eq!(story.mass_deletes(), []);
+    let mut summary = Summary::new(3);
+    story.changes.iter().for_each(|it| summary.add(it));
+    let period = &summary.finish()[1];
+    assert_eq!(
+        (period.first_revision, period.last_revision, period.deleted),
+        (101, 101, 2)
     );
 }

@@ -167,7 +167,7 @@ function rewind(period, { after, periods }) {
       h("button", { type: "button", onclick }, copied === command ? "Copied" : "Copy"),
     ),
     note([
-      `The command brings back all keys with its prefix that existed just before revision ${firstRevision} and are missing now, except those with a lease. It shows them and asks before it writes. `,
+      `The command brings back the keys that existed just before revision ${firstRevision}, were deleted in this period, and are still missing, except those with a lease. It shows them and asks before it writes. `,
       period.hasLostPuts && "A key that was written and then deleted within this period does not get that value back. ",
       mayBeCut && "The deletes may have begun before this range of revisions. ",
       period.prefix.includes("/registry/") && "For Kubernetes objects, follow docs/guides/undo.md first.",

@@ -31,7 +31,7 @@ function rows({ name, bytesMax, keysMax, isCounting, fullest, count: all }) {
     amount(it.bytes, bytesMax, bytes),
     amount(it.keys, keysMax, count),
     [
-      `${count(it.percent)}\u00a0%`,
+      bytesMax === 0 || keysMax === 0 ? "blocked" : `${count(it.percent)}\u00a0%`,
       isCounting && ", still counting",
       bar([it.percent >= 100 ? "full" : "live", it.percent / 100]),
     ],

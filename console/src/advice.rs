@@ -95,6 +95,12 @@ impl Invocation {
         self.write(("upgrade", ""), Some("--finalize"), true, address)
     }
 
+    /// Returns the command that changes only the size of a quota rule.
+    pub(crate) fn resize_quota_command(&self, rule: &str, size: &str, address: &str) -> String {
+        let arguments = format!("{} --size {size}", shell_quote(rule));
+        self.write(("quota set", "--cluster "), Some(&arguments), true, address)
+    }
+
     /// Returns `raftery member` with these arguments as a step of a remedy, which has no backticks.
     pub(crate) fn member_command(&self, arguments: &str, address: &str) -> String {
         let (address, options) = (shell_quote(address), self.options_with_user(true));

@@ -3,12 +3,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use raftery_client::{
-    Change, ChangeKind, Period, RevisionTimes, Revisions, Selection, Summary, replay,
+    Change, ChangeKind, Failure, Period, RevisionTimes, Revisions, Selection, Summary, replay,
 };
 use serde::Serialize;
 use tokio::time::timeout;
+use tonic::Status;
 
 use crate::advice::Step;
 use crate::members::Members;
@@ -116,13 +117,16 @@ pub(crate) async fn changes(
             periods: rows.collect(),
         })
     };
-    let answer = members.ask_any(CALL_TIMEOUT, ask).await;
-    answer.map_err(
-        |error| match error.to_string().ends_with("permission denied") {
-            true => anyhow!("{error}. Enter a prefix under which you may read all keys"),
-            false => error,
-        },
-    )
+    let advised = async |channel| ask(channel).await.map_err(with_advice);
+    members.ask_any(CALL_TIMEOUT, advised).await
+}
+
+fn with_advice(status: Status) -> Status {
+    if Failure::of(&status) != Failure::PermissionDenied {
+        return status;
+    }
+    let advice = "Enter a prefix under which you may read all keys";
+    Status::permission_denied(format!("{}. {advice}", status.message()))
 }
 
 fn row(period: &Period, listed: &[u8], sightings: &Sightings) -> PeriodRow {
@@ -146,7 +150,13 @@ fn row(period: &Period, listed: &[u8], sightings: &Sightings) -> PeriodRow {
             true => period.has_lost_puts,
             false => period.created + period.updated > 0,
         },
-        command: (period.deleted > 0).then(|| in_backticks.trim_matches('`').to_owned()),
+        command: (period.deleted > 0).then(|| {
+            format!(
+                "{} --deleted-until {}",
+                in_backticks.trim_matches('`'),
+                period.last_revision
+            )
+        }),
     }
 }
 
@@ -198,12 +208,14 @@ mod tests {
         ] {
             let period = Period {
                 first_revision: 8,
+                last_revision: 9,
                 deleted: 1,
                 common_prefix: shared.to_vec(),
                 ..Period::default()
             };
             let command = row(&period, listed.as_bytes(), &Sightings::default()).command;
-            let expected = format!("raftery rewind {argument} --revision 7 --endpoint ");
+            let expected =
+                format!("raftery rewind {argument} --revision 7 --endpoint  --deleted-until 9");
             assert_eq!(command, Some(expected));
         }
     }

@@ -6,6 +6,9 @@ use serde::Serialize;
 
 use crate::advice::Invocation;
 
+/// The cause of a failed connection through a port-forward that nothing listens behind.
+pub(crate) const POD_REFUSES: &str = "its pod refuses the connection";
+
 /// Reaches the members of a cluster. An address is a client URL, or the name of a pod.
 pub trait Cluster {
     /// Returns its name for people.

@@ -54,8 +54,8 @@ use self::members::Members;
 pub use self::members::Unreachable;
 pub use self::overview::{
     LATE_TIMER_MICROS, MemberRow, Overview, Quota, QuotaFill, SLOW_REQUEST_MICROS,
-    SLOW_SYNC_MICROS, Storage, THROTTLED_PERCENT, Vitals, format_bytes, format_duration,
-    format_percentile, trial_end,
+    SLOW_SYNC_MICROS, Storage, THROTTLED_PERCENT, Vitals, format_bytes, format_date,
+    format_duration, format_percentile, trial_end,
 };
 use self::pages::Pages;
 pub use self::play::{Play, Played};

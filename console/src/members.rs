@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use raftery_behaviour::MemberId;
-use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
+use raftery_client::{Authorized, Connection, Failure, MESSAGE_BYTES_MAX, is_denial, try_each};
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
 use raftery_proto::quotas::ListRequest;
@@ -21,7 +21,7 @@ use raftery_proto::quotas::quotas_client::QuotasClient;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use crate::cluster::{Cluster, Supervision};
+use crate::cluster::{Cluster, POD_REFUSES, Supervision};
 use crate::overview::{Contact, Quota, Sightings};
 use crate::served::Served;
 
@@ -447,7 +447,7 @@ impl Members {
                     "{address} is etcd, a Raftery older than 0.8.0, or not a client port; this command needs Raftery 0.8.0 or later"
                 ),
             }),
-            _ if status.message().ends_with("user name is empty") => {
+            _ if Failure::of(&status) == Failure::NoUser => {
                 Status::unauthenticated("the cluster needs a login; name a user with --user, or present a certificate with --cert and --key")
             }
             _ => status,
@@ -462,7 +462,7 @@ impl Members {
         };
         // A kubelet's message for a pod that is being deleted fills several lines.
         Err(match cause.contains("error forwarding port") {
-            true => format!("{address}: its pod refuses the connection"),
+            true => format!("{address}: {POD_REFUSES}"),
             false => format!("{address}: {cause}"),
         })
     }

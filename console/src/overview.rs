@@ -26,7 +26,7 @@ pub use self::symptoms::{
     LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
 };
 pub use self::versions::trial_end;
-pub use self::vitals::{Vitals, format_bytes, format_duration, format_percentile};
+pub use self::vitals::{Vitals, format_bytes, format_date, format_duration, format_percentile};
 use crate::advice::{Invocation, Step};
 use crate::cluster::{Finding, Level, Supervision};
 use crate::text;

@@ -30,11 +30,14 @@ def cluster(release: Release) -> Iterator[str]:
             yield f"{subject} column {column['name']} shows {column['jsonPath']}"
             if not column.get("priority"):
                 yield f"{subject} column {column['name']} without -o wide"
-    for key in find(r'"(raftery\.dev/(?!v\d)[-a-z]+)"', release.code("operator/src/**/*.rs")):
+    names = release.code("operator/status/src/names.rs")
+    for key in find(r'"(raftery\.dev/(?!v\d)[-a-z]+)"', names + release.code("operator/src/**/*.rs")):
         yield f"RaftCluster annotation or label {key}"
-    # These files pair each type with its value.
+    types = find(r'"(\w+)"', find(r"(?s)^pub mod conditions \{(.*?)^\}", names))
+    # Releases before 0.12.0 pair each type with its value in these files.
     status = release.code("operator/src/status.rs", "operator/src/status/mod.rs")
-    yield from (f"RaftCluster condition {name}" for name in find(r'(?<![\w!])\(\s*"([A-Z][A-Za-z]+)",', status))
+    types |= find(r'(?<![\w!])\(\s*"([A-Z][A-Za-z]+)",', status)
+    yield from (f"RaftCluster condition {name}" for name in types)
 
 
 def chart(release: Release) -> Iterator[str]:

@@ -53,7 +53,7 @@ def names(code: list[str]) -> set[str]:
 def program(release: Release, name: str, *directories: str) -> Iterator[str]:
     """Lists the operator or the command-line tool, whose source is in `directories`."""
     code = release.code(*(f"{directory}/src/**/*.rs" for directory in directories))
-    for variable in find(r'(?:\benv = |env::var(?:_os)?\()"(\w+)"', code):
+    for variable in find(r'(?:\benv = |\barg\.env\(|env::var(?:_os)?\()"(\w+)"', code):
         yield f"{name} variable {variable}"
     # These are attributes that hide or rename something, with the first line of what they describe.
     marked = find(r"(#\[(?:arg|command|value|clap)\([^#]*?(?:\bhide\b|alias)[^#]*?\)\]\n.*)", code)
@@ -65,7 +65,8 @@ def program(release: Release, name: str, *directories: str) -> Iterator[str]:
 
 def command(release: Release, words: list[str], hidden: set[str]) -> Iterator[str]:
     path = " ".join(words)
-    text = release.output(*words, "--help")
+    # The help is wrapped at $COLUMNS, which could split a list of values.
+    text = release.output(*words, "--help", variables={"COLUMNS": "10000"})
 
     def is_accepted(prefix: str, name: str) -> bool:
         return not release.output(*words, prefix + name, "--help").startswith("error:")

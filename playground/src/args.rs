@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-/// Runs three members, a light load and the console on this machine, without root or Kubernetes.
+/// Runs three members, a light load and the console locally.
 ///
 /// Type `slow`, `slow network`, `slow cpu`, `freeze` or `kill` to harm the leader, and watch it lose leadership. Ctrl-C ends the
 /// members and deletes their data.

@@ -70,6 +70,7 @@ completed=$(bash -c '. completions/raftery.bash
   "${BASH_REMATCH[1]}" raftery sc ledger
   echo "${COMPREPLY[*]}"')
 [ "$completed" = scores ] || die "bash completes \"raftery ledger sc\" to \"$completed\""
+[ "$(bin/kubectl_complete-raftery ledger sc)" = scores ] || die "kubectl cannot complete \"raftery ledger sc\""
 say "the checksums match, and the archive is complete"
 
 three_members_serve "$PWD/bin"

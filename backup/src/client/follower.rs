@@ -20,7 +20,7 @@ use self::watch::{Input, Watch};
 use super::reads::Seen;
 use crate::format::Revision;
 use crate::name::now_rounded_up;
-use raftery_client::{Authorized, describe};
+use raftery_client::{Authorized, Failure, describe};
 use raftery_client::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 
 /// A revision is in memory until it is stored. A delete of a million keys of 120 bytes fits.
@@ -182,13 +182,13 @@ impl Follower {
         &mut self,
         answer: Result<Option<pb::WatchResponse>, Status>,
     ) -> Result<Vec<Revision>, FollowError> {
-        let cause = match answer {
+        let status = match answer {
             Ok(Some(answer)) if answer.compact_revision > 0 => {
                 return Err(FollowError::Broken(
                     self.assembler.compacted(answer.compact_revision),
                 ));
             }
-            Ok(Some(answer)) if answer.canceled => answer.cancel_reason,
+            Ok(Some(answer)) if answer.canceled => Status::aborted(answer.cancel_reason),
             Ok(Some(answer)) => {
                 self.delivered_at = Some(Instant::now());
                 let now = now_rounded_up().as_millisecond();
@@ -197,10 +197,11 @@ impl Follower {
                     .add(&answer.events, answer.fragment, now)
                     .map_err(FollowError::Broken);
             }
-            Ok(None) => "the member has closed the watch".to_owned(),
-            Err(status) => describe(&status),
+            Ok(None) => Status::aborted("the member has closed the watch"),
+            Err(status) => status,
         };
-        if !is_about_size(&cause) {
+        let cause = describe(&status);
+        if Failure::of(&status) != Failure::TooLarge {
             self.session.leave_member();
             return Err(FollowError::Interrupted(cause));
         }
@@ -277,16 +278,4 @@ impl Follower {
     fn has(&self, seen: Seen) -> bool {
         self.last().revision >= seen.revision && !self.assembler.awaits_repeat()
     }
-}
-
-/// Recognises the refusals of Raftery, of etcd's gRPC library, and of ours.
-fn is_about_size(cause: &str) -> bool {
-    [
-        "too large for one response",
-        "message larger than max",
-        "message too large",
-        "message length too large",
-    ]
-    .iter()
-    .any(|text| cause.contains(text))
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use raftery_client::Advice;
 use raftery_etcd_file::EtcdFile;
-use raftery_import::Obstacle;
+use raftery_import::{ImportMemory, Obstacle};
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -50,20 +50,25 @@ pub struct Findings {
 pub async fn check(plan: &Plan, place: &Workplace) -> Findings {
     let mut findings = check_clusters(plan, place).await;
     if findings.obstacles.is_empty() {
-        let found = findings.unless_failed(check_data(plan, place).await);
-        findings.obstacles.extend(found.into_iter().flatten());
+        let found = check_data(plan, place).await;
+        if let Some((obstacles, memory)) = findings.unless_failed(found) {
+            findings.obstacles.extend(obstacles);
+            findings.facts.push(memory.to_string());
+        }
     }
     findings
 }
 
 /// Only a snapshot shows the old revisions, which a move copies, too.
-async fn check_data(plan: &Plan, place: &Workplace) -> Result<Vec<String>> {
+async fn check_data(plan: &Plan, place: &Workplace) -> Result<(Vec<String>, ImportMemory)> {
     let quota = target_state(plan, None).await?.quota_bytes;
     let source = Session::new(Rc::new(plan.source.clone()));
     let snapshot = source.snapshot(place, true).await?;
-    place
-        .blocking(move |place| check_snapshot(place, &snapshot.file, quota))
-        .await
+    let check = move |place: &Workplace| {
+        let obstacles = check_snapshot(place, &snapshot.file, quota)?;
+        Ok((obstacles, ImportMemory::of_file(&snapshot.file)?))
+    };
+    place.blocking(check).await
 }
 
 /// Returns the obstacles in etcd's data. This blocks.

@@ -5,13 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use raftery_client::Failure;
 use raftery_etcd_file::Lease;
 use raftery_import::{LEASES_PER_STEP, StepSize};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::move_request::Step;
 use raftery_proto::imports::move_state::Phase;
 use raftery_proto::imports::{self as pb, MoveRequest, MoveState, Position, Users};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::Plan;
 use crate::client::{Hash, LONG_CALL_TIMEOUT, Session, describe, is_denial};
@@ -202,7 +203,10 @@ impl Target {
             attempt,
             step: Some(step),
         };
-        let call = async |channel| ImportClient::new(channel).r#move(request.clone()).await;
+        let call = async |channel| {
+            let answer = ImportClient::new(channel).r#move(request.clone()).await;
+            answer.map_err(retry_if_full)
+        };
         let state = match self.session.call(limit, PATIENCE, call).await {
             Ok(state) => Some(state.into_inner()),
             Err(status) if status.code() == Code::Aborted => {
@@ -234,5 +238,29 @@ impl Target {
         );
         ensure!(is_open || !opens, "the target does not serve clients yet");
         Ok(())
+    }
+}
+
+/// A full target may compact or grow within [`PATIENCE`], which is cheaper than a repeated migration.
+fn retry_if_full(status: Status) -> Status {
+    match Failure::of(&status).lacks_space() {
+        true => Failure::Unavailable.mark(Status::unavailable(status.message())),
+        false => status,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_repeated_while_the_target_is_full() {
+        for (text, is_repeated) in [
+            ("etcdserver: mvcc: database space exceeded", true),
+            ("grpc: received message larger than max (3 vs. 2)", false),
+        ] {
+            let status = retry_if_full(Status::resource_exhausted(text));
+            assert_eq!(raftery_client::is_transient(&status), is_repeated, "{text}");
+        }
     }
 }

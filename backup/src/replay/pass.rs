@@ -154,7 +154,10 @@ impl Fetched {
             }
         };
         let is_selected = |record: &Result<Record>| match (record, &self.selection) {
-            (Ok(record), Some(selection)) => selection.contains(&record.key),
+            (Ok(record), Some(selection)) => {
+                selection.note(&record.key);
+                selection.contains(&record.key)
+            }
             (Err(_), _) | (_, None) => true,
         };
         std::thread::scope(|scope| {

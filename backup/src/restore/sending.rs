@@ -6,14 +6,15 @@
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, OnceLock};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use raftery_etcd_file::Record;
 use raftery_import::{
-    Description, Ending, Obstacle, RecordSource, SendError, Sender, SourceError, Stopped, Tally,
+    Description, Ending, ImportMemory, Obstacle, RecordSource, SendError, Sender, SourceError,
+    Stopped, Tally,
 };
 use raftery_proto::imports::{self as pb, Progress, Source, Stage, Users};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::bucket::Bucket;
 use crate::client::Session;
@@ -169,9 +170,37 @@ impl Outgoing {
                 self.check().await?;
                 Ok(Err(SendError::Refused(status).into()))
             }
+            Err(SourceError::Send(SendError::Refused(status)))
+                if ImportMemory::is_lacking(&status) =>
+            {
+                let explained = self.explain_lack_of_memory(&status).await;
+                Ok(Err(
+                    explained.unwrap_or_else(|| SendError::Refused(status).into())
+                ))
+            }
             Err(SourceError::Send(error)) => Ok(Err(error.into())),
             Err(error @ (SourceError::Obstacle(_) | SourceError::NeedsLog)) => bail!("{error}"),
         }
+    }
+
+    /// Reads all data again to name a sufficient limit. Doing this beforehand would slow down every restore.
+    async fn explain_lack_of_memory(self: &Arc<Self>, refusal: &Status) -> Option<anyhow::Error> {
+        let this = Arc::clone(self);
+        let measure = move |place: &Workplace| {
+            ImportMemory::of_stream(|add| {
+                let ending = this.pass(place, "Calculating the memory", &mut |record| {
+                    add(record);
+                    Ok(())
+                })?;
+                Ok(ending.leases.len() as u64)
+            })
+        };
+        let memory = self.place.blocking(measure).await.ok()?;
+        // The rest of the message advises on snapshots.
+        let cause = refusal.message().split(". ").next().unwrap_or_default();
+        Some(anyhow!(
+            "{cause}. {memory} Raise the limit of all members, and repeat the restore"
+        ))
     }
 
     fn pass(

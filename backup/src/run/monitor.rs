@@ -14,25 +14,24 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
-use serde::Serialize;
+use raftery_status::{BackupFork, BackupPhase, BackupReport};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::order::{Answer, Order};
 use super::receipt::{Receipt, Verified};
-use crate::catalog::{Care, Catalog, Flaw, History, Object, Owner};
-use crate::name::HistoryId;
-use crate::restore::{Outcome, Restored};
+use crate::catalog::{Care, Catalog, Flaw, History, Object};
+use crate::restore::Outcome;
 use crate::workplace::Workplace;
 
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const FLAWS_SHOWN_MAX: usize = 10;
-/// The recovery point of a current backup may be two intervals and this much old.
-const LAG_TOLERANCE: Duration = Duration::from_secs(60);
 const CLOCK_LEAD_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// `/flush` needs no login, so it causes at most one upload in this time.
 const FLUSH_PERIOD_MIN: Duration = Duration::from_secs(1);
+
+type Status = BackupReport<Answer>;
 
 /// Collects the state of one process. Clones share it.
 #[derive(Clone, Default)]
@@ -40,15 +39,6 @@ pub struct Monitor {
     facts: Arc<Mutex<Facts>>,
     flush: Arc<Notify>,
     order: Option<Order>,
-}
-
-#[derive(Clone, Copy, Default, Serialize)]
-pub(super) enum Phase {
-    #[default]
-    Starting,
-    Restoring,
-    Restored,
-    Following,
 }
 
 /// Work that is repeated, and has at most one current error.
@@ -63,36 +53,6 @@ pub(super) enum Task {
     List,
     Delete,
     LastWrite,
-}
-
-#[derive(Clone, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Status {
-    phase: Phase,
-    current: bool,
-    owner: Option<Owner>,
-    history: Option<HistoryId>,
-    revision: Option<i64>,
-    recoverable_from: Option<Timestamp>,
-    recoverable_until: Option<Timestamp>,
-    verified_at: Option<Timestamp>,
-    lag_seconds: Option<f64>,
-    errors: Vec<String>,
-    fork: Option<Fork>,
-    restored: Option<Restored>,
-    restored_from: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    order: Option<Answer>,
-}
-
-/// Another history that a restore might take.
-#[derive(Clone, Copy, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Fork {
-    history: HistoryId,
-    revision: i64,
-    /// The first revision of this cluster's history.
-    cluster_revision: i64,
 }
 
 #[derive(Default)]
@@ -118,11 +78,19 @@ impl Monitor {
     /// Returns the monitor of a backup that also carries out this order.
     #[must_use]
     pub fn with_order(order: Order) -> Self {
-        let monitor = Self::default();
-        monitor.answer(|answer| (answer.id, answer.is_preparing) = (order.id, order.prepares()));
+        Self::default().for_next_run(Some(order))
+    }
+
+    /// Forgets the previous run of this process, and returns the monitor for the next one. Clones keep showing its state.
+    #[must_use]
+    pub fn for_next_run(&self, order: Option<Order>) -> Self {
+        *self.facts() = Facts::default();
+        if let Some(order) = &order {
+            self.answer(|answer| (answer.id, answer.is_preparing) = (order.id, order.prepares()));
+        }
         Self {
-            order: Some(order),
-            ..monitor
+            order,
+            ..self.clone()
         }
     }
 
@@ -152,7 +120,7 @@ impl Monitor {
             .context("cannot serve the status")
     }
 
-    pub(super) fn set_phase(&self, phase: Phase) {
+    pub(super) fn set_phase(&self, phase: BackupPhase) {
         self.facts().status.phase = phase;
     }
 
@@ -206,9 +174,10 @@ impl Monitor {
 
     pub(super) fn set_restored(&self, outcome: Outcome, url: &str) {
         let status = &mut self.facts().status;
-        status.phase = Phase::Restored;
+        status.phase = BackupPhase::Restored;
         if let Outcome::Restored(restored) = outcome {
-            (status.restored, status.restored_from) = (Some(restored), Some(url.to_owned()));
+            status.restored = serde_json::to_value(restored).ok();
+            status.restored_from = Some(url.to_owned());
         }
     }
 
@@ -286,8 +255,8 @@ impl Monitor {
             place.note(&format!("Warning: {fork}"));
         }
         facts.forks = forks;
-        facts.status.fork = rivals.last().map(|it| Fork {
-            history: it.id,
+        facts.status.fork = rivals.last().map(|it| BackupFork {
+            history: it.id.to_string(),
             revision: it.highest_revision(),
             cluster_revision: first,
         });
@@ -313,10 +282,12 @@ impl Monitor {
             .map(|flaw| format!("history {}: {flaw}", history.id))
             .collect();
         let status = &mut facts.status;
-        (status.history, status.revision) = (Some(history.id), Some(span.last_revision));
+        status.history = Some(history.id.to_string());
+        status.revision = Some(span.last_revision);
         (status.recoverable_from, status.recoverable_until) =
             (Some(span.from), history.recovery_point());
-        (status.verified_at, status.owner) = (history.verified_at(), history.owner().cloned());
+        status.verified_at = history.verified_at();
+        status.owner = history.owner().map(ToString::to_string);
     }
 
     /// The history of another cluster says nothing about this one's writes.
@@ -381,11 +352,10 @@ impl Facts {
             .recoverable_until
             .map(|until| Timestamp::now().duration_since(until).as_secs_f64());
         let errors = Vec::from_iter(errors.cloned());
-        let lag_max = (2 * self.interval + LAG_TOLERANCE).as_secs_f64();
+        let lag_max = Status::lag_seconds_max(self.interval);
+        let is_recent = lag.is_some_and(|lag| lag.abs() <= lag_max);
         Status {
-            current: self.is_readable
-                && errors.is_empty()
-                && lag.is_some_and(|lag| lag.abs() <= lag_max),
+            current: Some(self.is_readable && errors.is_empty() && is_recent),
             lag_seconds: lag.map(|lag| lag.max(0.0)),
             errors,
             order: self.status.order.clone().map(|answer| Answer {
@@ -425,7 +395,7 @@ impl Facts {
             (
                 "current",
                 "1 if the recent writes can be restored with the encryption keys of this process",
-                f64::from(status.current),
+                f64::from(status.current == Some(true)),
             ),
             (
                 "forks",

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use clap::{Arg, ArgGroup, Args, Subcommand};
 use jiff::Timestamp;
 use raftery_backup::catalog::Owner;
@@ -18,7 +19,7 @@ use super::values::{JsonArgs, Output, cluster_name, revision};
 const URL_HELP: &str = "The location of the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
     file:///DIRECTORY or ./DIRECTORY";
 
-/// Backs up a cluster continuously, and restores it to any revision or point in time.
+/// Backs up continuously, and restores into a file or new cluster.
 ///
 /// A backup is a directory, or a prefix in object storage. Credentials come from the provider's
 /// environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
@@ -91,7 +92,7 @@ Examples:
     /// Waits until a running backup contains all writes that were acknowledged before this command.
     ///
     /// The command compares the clock of this host with the clock of `backup run`. With --revision,
-    /// it does not depend on clocks.
+    /// it does not depend on clocks. For a RaftCluster, it runs in the backup pod.
     #[command(after_help = "\
 Examples:
   raftery backup wait s3://backups/demo    is useful before a risky change
@@ -185,9 +186,29 @@ pub(crate) struct OwnerArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ChooseArgs {
-    #[arg(help = URL_HELP)]
+pub(crate) struct LocationArgs {
+    #[arg(help = format!("{URL_HELP}. Or a RaftCluster, as NAME or raftcluster/NAME"), value_parser = cluster_name)]
     pub(crate) url: String,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
+}
+
+impl LocationArgs {
+    pub(crate) fn names_cluster(&self) -> Result<bool> {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '-';
+        let is_name = !self.url.is_empty() && self.url.chars().all(is_allowed);
+        ensure!(
+            is_name || !self.kube.is_set(),
+            "--namespace, --context and --kubeconfig need the name of a RaftCluster instead of a URL"
+        );
+        Ok(is_name)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ChooseArgs {
+    #[command(flatten)]
+    pub(crate) location: LocationArgs,
     /// The history to prefer, as `list` shows it.
     #[arg(long)]
     pub(crate) history: HistoryId,
@@ -195,10 +216,8 @@ pub(crate) struct ChooseArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    #[arg(help = format!("{URL_HELP}. Or a RaftCluster, as NAME or raftcluster/NAME"), value_parser = cluster_name)]
-    pub(crate) url: String,
     #[command(flatten)]
-    pub(crate) kube: KubeArgs,
+    pub(crate) location: LocationArgs,
     /// The output format.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
@@ -218,8 +237,8 @@ pub(crate) struct VerifyArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    #[arg(help = URL_HELP)]
-    pub(crate) url: String,
+    #[command(flatten)]
+    pub(crate) location: LocationArgs,
     /// Wait until the backup contains the writes up to this revision.
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,

@@ -10,15 +10,11 @@ use super::subject::DirectArgs;
 use super::values::cluster_name;
 
 #[derive(Debug, Args)]
-#[command(
-    next_help_heading = "Connection and output",
-    mut_arg("endpoint", describe_endpoints)
-)]
+#[command(mut_arg("endpoint", describe_endpoints))]
 pub(crate) struct ClientArgs {
     #[command(flatten)]
     pub(crate) direct: DirectArgs,
-    /// Connect to this RaftCluster instead of endpoints, through port forwarding and with the
-    /// certificates in its Secret.
+    /// The RaftCluster to use instead of endpoints.
     #[arg(long, visible_alias = "raftcluster", value_name = "NAME", value_parser = cluster_name)]
     pub(crate) cluster: Option<String>,
     #[command(flatten)]

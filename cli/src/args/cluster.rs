@@ -12,7 +12,7 @@ use super::values::{Output, cluster_name, pod_name};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Shows the members of a cluster, its problems with their evidence, and what to do next.
+    /// Shows a cluster's members and problems, and what to do next.
     ///
     /// SCORE adds up a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS shows whether it is
     /// slow at the moment, from 1 (not slow) to 100. Both compare the members with each other. DISK is
@@ -28,11 +28,8 @@ Examples:
   raftery status                  the only RaftCluster of the current namespace
   raftery status demo -n shop
   raftery status -A               one line for each RaftCluster of all namespaces
-  raftery status raftcluster/demo -o json
-  raftery status demo --watch     updates the status until you press Ctrl-C
-  raftery status --exit-code      fails if the cluster has a problem
-  raftery status --endpoint node-1:2379
-                                  without Kubernetes; it finds the other members")]
+  raftery status 127.0.0.1:2379   a cluster without Kubernetes
+  raftery status --exit-code      fails if the cluster has a problem")]
     Status {
         #[command(flatten)]
         view: ReportArgs,
@@ -41,22 +38,21 @@ Examples:
         #[command(flatten)]
         direct: DirectArgs,
     },
-    /// Shows the operator's next step, or what the operator is waiting for.
+    /// Shows the operator's next step, or what it is waiting for.
     ///
     /// For a paused cluster, the command shows what the operator would do.
     #[command(after_help = "\
 Examples:
   raftery plan demo -n shop")]
     Plan(ReportArgs),
-    /// Lists the members with their IDs, scores, and PVCs or addresses.
+    /// Shows the state and the score of each member.
     ///
-    /// SCORE is the sum of a member's verdicts, from -1000 (worst) to 1000 (best). SLOWNESS shows
-    /// whether the member is currently slow, from 1 (not slow) to 100. The member with RANK 1 is
-    /// the preferred leader.
+    /// SCORE and SLOWNESS are as in `status`. The member with RANK 1 is the preferred leader.
     #[command(after_help = "\
 Examples:
-  raftery members demo -n shop
-  raftery members --endpoint node-1:2379")]
+  raftery member health demo -n shop
+  raftery member health --endpoint node-1:2379")]
+    #[command(name = "health", visible_alias = "members", hide = true)]
     Members {
         #[command(flatten)]
         view: ReportArgs,
@@ -69,8 +65,9 @@ Examples:
     /// lost. The command sets the annotation raftery.dev/replace and does not wait for the result.
     #[command(after_help = "\
 Examples:
-  raftery replace demo-1 -n shop
-  raftery replace 8e9e05c52164694d")]
+  raftery member replace demo-1 -n shop
+  raftery member replace 8e9e05c52164694d")]
+    #[command(hide = true)]
     Replace {
         /// Cancel an unfinished request to replace another member.
         #[arg(long)]
@@ -100,16 +97,16 @@ Examples:
     /// authentication is enabled, this requires the role root.
     #[command(after_help = "\
 Examples:
-  raftery transfer demo-2 -n shop
-  raftery transfer node-2 --endpoint node-1:2379")]
+  raftery member transfer demo-2 -n shop
+  raftery member transfer node-2 --endpoint node-1:2379")]
+    #[command(hide = true)]
     Transfer {
         #[command(flatten)]
         target: MemberArgs,
         #[command(flatten)]
         direct: DirectArgs,
     },
-    /// Asks the operator to rotate its certificate authorities (CAs), for example after a key has
-    /// leaked.
+    /// Asks the operator to rotate its certificate authorities (CAs).
     ///
     /// The rotation has three steps. First, the members trust both the old and the new CAs. Then
     /// the operator replaces all certificates. Finally, it removes the old CAs. No member restarts.
@@ -162,7 +159,7 @@ pub(crate) struct ReportArgs {
     /// Show the RaftClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "cluster")]
     pub(crate) all_namespaces: bool,
-    /// The output format. `status`, `plan` and `members` print the same JSON and YAML. With -A, the
+    /// The output format. `status`, `plan` and `member health` print the same JSON and YAML. With -A, the
     /// clusters are listed in the field `items`.
     #[arg(short, long, visible_short_alias = 'w', visible_aliases = ["format", "write-out"], value_enum, default_value = "table")]
     pub(crate) output: Output,
@@ -208,6 +205,9 @@ pub(crate) struct MemberArgs {
     /// The member, as NAME, pod/NAME or ID.
     #[arg(value_parser = pod_name)]
     pub(crate) member: String,
+    /// The RaftCluster [default: the one that has this member].
+    #[arg(long, value_name = "NAME", value_parser = cluster_name)]
+    pub(crate) cluster: Option<String>,
     #[command(flatten)]
     kube: KubeArgs,
 }

@@ -1,17 +1,17 @@
 //! The commands that look into a running cluster.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use clap::Args;
 
 use super::kube::KubeArgs;
 use super::login::{LoginArgs, describe_user};
+use super::mongodb::{MongodbArgs, with_uri_variable};
 use super::node::NodeArgs;
 use super::transfer::describe_endpoints;
 use super::values::{Output, cluster_name};
 
-/// Serves a read-only web console that shows the health, keys and clients of a cluster.
+/// Serves a read-only web console for health, keys and clients.
 ///
 /// The command prints a local URL that contains an access token, and runs until you press Ctrl-C.
 /// The console has the permissions of your credentials. For a RaftCluster, the command sets up port
@@ -22,8 +22,8 @@ Examples:
   raftery console demo -n shop       shows the RaftCluster demo
   raftery console                    shows the cluster in $ETCDCTL_ENDPOINTS
   raftery console --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key
-  raftery console demo --mongodb-uri-file uri
-                                     also shows verdicts older than twelve hours")]
+  raftery console --mongodb-uri-file uri    also shows verdicts older than twelve hours")]
+#[command(mut_arg("mongodb_uri_file", with_uri_variable))]
 pub(crate) struct ConsoleArgs {
     #[command(flatten)]
     pub(crate) subject: SubjectArgs,
@@ -34,17 +34,8 @@ pub(crate) struct ConsoleArgs {
     /// backup. A RaftCluster does not need this flag.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "name")]
     pub(crate) backup_status: Option<String>,
-    /// A file that contains the connection string of the MongoDB to which the ledger is exported.
-    #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
-    pub(crate) mongodb_uri_file: Option<PathBuf>,
-    /// The CA bundle that verifies MongoDB's certificate. This flag enables TLS [default: public
-    /// CAs].
-    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
-    pub(crate) mongodb_ca_file: Option<PathBuf>,
-    /// A file that contains the client certificate for MongoDB and its private key. This flag
-    /// enables TLS.
-    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
-    pub(crate) mongodb_cert_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) mongodb: MongodbArgs,
 }
 
 /// Shows the number and size of the keys under each prefix.

@@ -52,7 +52,7 @@ pub(crate) struct LeverArgs {
     pub(crate) fleet: FleetArgs,
 }
 
-/// Upgrades RaftClusters to another version, a few clusters at a time.
+/// Upgrades RaftClusters to another version, a few at a time.
 ///
 /// The command sets spec.version, waits until all members run that version, and stops at the first
 /// failure. It skips clusters that are paused, stopped or already unhealthy. If it is interrupted,

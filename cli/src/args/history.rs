@@ -15,7 +15,7 @@ use super::console::SubjectArgs;
 use super::time::past_time;
 use super::values::{Output, revision};
 
-/// Shows when keys were created, updated and deleted, and marks mass deletes.
+/// Shows when keys changed, and marks mass deletes.
 ///
 /// The command reads the revisions that the cluster has not compacted, and older ones from a
 /// backup. For each mass delete, it prints the `rewind` command that brings the keys back. It
@@ -100,9 +100,5 @@ impl SelectionArgs {
 
 pub(super) fn since(text: &str) -> Result<Timestamp, String> {
     let time = past_time(&format!("{text} ago")).or_else(|_| past_time(text));
-    time.map_err(|error| {
-        let advice = "leave --time out to restore the newest state";
-        let error = error.replace(advice, "use a duration such as 2h");
-        error.replace("  --time ", "  ")
-    })
+    time.map_err(|error| error + "\nA duration such as 2h also works.")
 }

@@ -11,7 +11,7 @@ use super::kube::KubeArgs;
 use super::time::past_time;
 use super::values::{cluster_name, revision};
 
-/// Restores a RaftCluster in place from its own backup (point-in-time recovery).
+/// Takes a whole RaftCluster back to a point in its own backup.
 ///
 /// The operator first performs a test restore. The command then shows the data that will be lost,
 /// and asks you to type the name of the cluster. The operator blocks clients, backs up the last

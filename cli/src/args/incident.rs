@@ -9,7 +9,7 @@ use super::amounts::duration;
 use super::kube::ClusterArgs;
 use super::subject::DirectArgs;
 
-/// Collects a support bundle for an incident, and prints its summary.
+/// Collects a support bundle, and prints its summary.
 ///
 /// The summary shows the impact on clients with its likely cause, the current status, unhealthy members, a timeline, and
 /// the slowest requests. Slow requests and administrative actions require a user with the role root.

@@ -31,13 +31,13 @@ Examples:
   raftery put config < config.json
   raftery put greeting hello --cluster demo -n shop")]
     Put(PutArgs),
-    /// Deletes a key or a range of keys, and prints the number of deleted keys.
+    /// Deletes a key or a range of keys, and prints their number.
     #[command(after_help = "\
 Examples:
   raftery del greeting
   raftery del /shop/carts/ --prefix --prev-kv")]
     Del(DelArgs),
-    /// Prints the changes to a key or a range of keys, until you press Ctrl-C.
+    /// Prints the changes to keys, until you press Ctrl-C.
     ///
     /// If the member fails, the watch resumes on the next endpoint without losing or repeating
     /// events. If a revision that it needs has been compacted, the command exits with 1.
@@ -46,7 +46,7 @@ Examples:
   raftery watch /shop/ --prefix
   raftery watch greeting --rev 2 --prev-kv    starts with past changes")]
     Watch(WatchArgs),
-    /// Discards the history before a revision, which frees space. Current values are kept.
+    /// Discards old values before a revision, which frees space.
     #[command(
         visible_alias = "compaction",
         after_help = "\

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::history::since;
 use super::kube::KubeArgs;
+use super::mongodb::{MongodbArgs, with_uri_variable};
 use super::node::NodeArgs;
 use super::values::{self, Output};
 
@@ -16,14 +17,7 @@ Examples:
   raftery ledger scores                     shows the scores of all members
   raftery ledger tail -f                    follows new verdicts
   raftery ledger why node-2                 explains the score of node-2
-  raftery ledger verify --mongodb-uri-file uri
-                                            compares the ledger with MongoDB
-  raftery ledger export --format csv --file rewards.csv
-
-With the name of a RaftCluster, the command loads its certificates and sets up port forwarding:
-  raftery ledger scores demo -n shop
-  raftery ledger why demo demo-2 -n shop
-  raftery ledger tail demo --namespace shop -f";
+  raftery ledger scores demo -n shop        connects to the RaftCluster demo";
 
 #[derive(Debug, Args)]
 pub(crate) struct LedgerArgs {
@@ -55,7 +49,7 @@ Examples:
         #[command(flatten)]
         args: LedgerTailArgs,
         #[command(flatten)]
-        archive: LedgerArchiveArgs,
+        archive: MongodbArgs,
     },
     /// Shows the slowness, score and last verdict of each member.
     ///
@@ -80,22 +74,7 @@ Examples:
   raftery ledger why 8e9e05c52164694d --limit 100
   raftery ledger why node-2 --until 2d --mongodb-uri-file uri")]
     #[command(allow_missing_positional = true)]
-    Why {
-        #[command(flatten)]
-        target: LedgerTarget,
-        /// The current or former member, as NAME, pod/NAME or ID.
-        #[arg(value_parser = values::pod_name)]
-        member: String,
-        /// The maximum number of verdict lines to show, newest first.
-        #[arg(long, value_name = "LINES", default_value_t = 20)]
-        limit: usize,
-        /// Explain the score that the member had this long ago, such as 2h, or at a time, such as
-        /// '2027-01-05 10:00 UTC'.
-        #[arg(long, value_name = "DURATION|TIME", value_parser = since)]
-        until: Option<Timestamp>,
-        #[command(flatten)]
-        archive: LedgerArchiveArgs,
-    },
+    Why(LedgerWhyArgs),
     /// Compares the ledger with its export in MongoDB, and exits with 1 if they differ.
     ///
     /// The command checks that the hash of each retained batch matches the previous batch, that
@@ -112,20 +91,12 @@ The file contains only the connection string, as for the member's --ledger-mongo
 
 A MongoDB that the operator manages needs ca.crt and client.pem from the Secret CLUSTER-mongodb-tls:
   raftery ledger verify --mongodb-uri-file uri --mongodb-ca-file ca.crt --mongodb-cert-key-file client.pem")]
+    #[command(mut_arg("mongodb_uri_file", |arg| with_uri_variable(arg).required(true)))]
     Verify {
         #[command(flatten)]
         target: LedgerTarget,
-        /// A file that contains MongoDB's connection string.
-        #[arg(long, value_name = "FILE", env = "RAFTERY_LEDGER_MONGODB_URI_FILE")]
-        mongodb_uri_file: PathBuf,
-        /// The CA bundle that verifies MongoDB's certificate. This flag enables TLS [default:
-        /// public CAs].
-        #[arg(long, value_name = "FILE")]
-        mongodb_ca_file: Option<PathBuf>,
-        /// A file that contains the client certificate for MongoDB and its private key. This flag
-        /// enables TLS.
-        #[arg(long, value_name = "FILE")]
-        mongodb_cert_key_file: Option<PathBuf>,
+        #[command(flatten)]
+        archive: MongodbArgs,
     },
     /// Exports the retained batches as a table with the same fields as the documents in MongoDB.
     #[command(after_help = "\
@@ -134,35 +105,7 @@ Examples:
   raftery ledger export --format csv --table intervals --file intervals.csv
   raftery ledger export --format parquet --file rewards.parquet")]
     #[command(arg = export_output())]
-    Export {
-        #[command(flatten)]
-        target: LedgerTarget,
-        /// The file format.
-        #[arg(
-            long, short = 'w', visible_alias = "write-out", value_enum, required = false,
-            required_unless_present = "output",
-            required_if_eq_any = [("output", "table"), ("output", "yaml")],
-            default_value_ifs = [
-                ("output", "jsonl", "jsonl"), ("output", "json", "jsonl"), ("output", "csv", "csv"),
-                ("output", "parquet", "parquet"),
-            ]
-        )]
-        format: Format,
-        /// The table to export.
-        #[arg(long, value_enum, default_value = "rewards")]
-        table: Table,
-        /// The Raft index of the first batch to export [default: the oldest batch].
-        #[arg(
-            long,
-            value_name = "INDEX",
-            default_value_t = 0,
-            hide_default_value = true
-        )]
-        from: u64,
-        /// The file to write [default: standard output].
-        #[arg(long, value_name = "FILE")]
-        file: Option<PathBuf>,
-    },
+    Export(LedgerExportArgs),
 }
 
 #[derive(Debug, Args)]
@@ -189,21 +132,53 @@ pub(crate) struct LedgerTailArgs {
     pub(crate) until: Option<Timestamp>,
 }
 
-// No variable sets these, because `tail` and `why` must work while MongoDB is down.
 #[derive(Debug, Args)]
-pub(crate) struct LedgerArchiveArgs {
-    /// A file that contains MongoDB's connection string. Verdicts and names that the members no
-    /// longer have are read from there.
+pub(crate) struct LedgerWhyArgs {
+    #[command(flatten)]
+    target: LedgerTarget,
+    /// The current or former member, as NAME, pod/NAME or ID.
+    #[arg(value_parser = values::pod_name)]
+    pub(crate) member: String,
+    /// The maximum number of verdict lines to show, newest first.
+    #[arg(long, value_name = "LINES", default_value_t = 20)]
+    pub(crate) limit: usize,
+    /// Explain the score that the member had this long ago, such as 2h, or at a time, such as
+    /// '2027-01-05 10:00 UTC'.
+    #[arg(long, value_name = "DURATION|TIME", value_parser = since)]
+    pub(crate) until: Option<Timestamp>,
+    #[command(flatten)]
+    pub(crate) archive: MongodbArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LedgerExportArgs {
+    #[command(flatten)]
+    target: LedgerTarget,
+    /// The file format.
+    #[arg(
+        long, short = 'w', visible_alias = "write-out", value_enum, required = false,
+        required_unless_present = "output",
+        required_if_eq_any = [("output", "table"), ("output", "yaml")],
+        default_value_ifs = [
+            ("output", "jsonl", "jsonl"), ("output", "json", "jsonl"), ("output", "csv", "csv"),
+            ("output", "parquet", "parquet"),
+        ]
+    )]
+    pub(crate) format: Format,
+    /// The table to export.
+    #[arg(long, value_enum, default_value = "rewards")]
+    pub(crate) table: Table,
+    /// The Raft index of the first batch to export [default: the oldest batch].
+    #[arg(
+        long,
+        value_name = "INDEX",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
+    pub(crate) from: u64,
+    /// The file to write [default: standard output].
     #[arg(long, value_name = "FILE")]
-    pub(crate) mongodb_uri_file: Option<PathBuf>,
-    /// The CA bundle that verifies MongoDB's certificate. This flag enables TLS [default:
-    /// public CAs].
-    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
-    pub(crate) mongodb_ca_file: Option<PathBuf>,
-    /// A file that contains the client certificate for MongoDB and its private key. This flag
-    /// enables TLS.
-    #[arg(long, value_name = "FILE", requires = "mongodb_uri_file")]
-    pub(crate) mongodb_cert_key_file: Option<PathBuf>,
+    pub(crate) file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -222,9 +197,9 @@ impl LedgerCommand {
         match self {
             Self::Tail { target, .. }
             | Self::Scores(target)
-            | Self::Why { target, .. }
+            | Self::Why(LedgerWhyArgs { target, .. })
             | Self::Verify { target, .. }
-            | Self::Export { target, .. } => target,
+            | Self::Export(LedgerExportArgs { target, .. }) => target,
         }
     }
 }

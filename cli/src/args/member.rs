@@ -32,15 +32,23 @@ Examples:
   raftery member remove node-3
   raftery member remove 8e9e05c52164694d")]
     Remove(OneMemberArgs),
+    /// Changes the peer URLs at which the others reach a member.
+    #[command(after_help = "\
+Examples:
+  raftery member update node-3 --peer-urls https://10.0.0.7:2380")]
+    Update {
+        /// The new peer URLs, separated by commas.
+        #[arg(long, value_name = "URL,…", required = true, value_delimiter = ',')]
+        peer_urls: Vec<String>,
+        #[command(flatten)]
+        args: OneMemberArgs,
+    },
     /// Promotes a learner that has caught up to a voter.
     #[command(after_help = "\
 Examples:
   raftery member promote node-4")]
     Promote(OneMemberArgs),
-    /// Lists the ID, status, name, peer URLs and client URLs of each member, and whether it is a
-    /// learner.
-    ///
-    /// `raftery members` shows the health and scores of the members.
+    /// Lists the IDs, names and URLs of the members, as etcdctl does.
     #[command(after_help = "\
 Examples:
   raftery member list -w table
@@ -69,7 +77,7 @@ impl MemberCommand {
     pub(crate) fn client(&self) -> &ClientArgs {
         match self {
             Self::Add { client, .. } | Self::List { client, .. } => client,
-            Self::Remove(args) | Self::Promote(args) => &args.client,
+            Self::Remove(args) | Self::Promote(args) | Self::Update { args, .. } => &args.client,
         }
     }
 }

@@ -7,9 +7,9 @@ use clap::{ArgGroup, Args};
 use super::login::LoginArgs;
 use super::values::JsonArgs;
 
-/// Migrates a running etcd to a new cluster, with its revisions, leases and users.
+/// Migrates a running etcd to a new cluster.
 ///
-/// The command copies etcd's data, replicates further changes, and compares the hashes. It then
+/// The command copies etcd's revisions, leases and users, replicates further changes, and compares the hashes. It then
 /// fences etcd with an alarm, so that writes fail, and runs your switch command. Raftery starts
 /// serving clients once no etcd member responds.
 ///

@@ -3,8 +3,9 @@
 use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use anyhow::Result;
 use clap::Args;
-use raftery_client::TlsFiles;
+use raftery_client::{Endpoint, TlsFiles};
 use raftery_console::shell_quote;
 
 #[derive(Clone, Debug, Default, Args)]
@@ -31,6 +32,13 @@ pub(crate) struct NodeArgs {
     /// The private key of the client certificate.
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_KEY")]
     pub(crate) key: Option<PathBuf>,
+    // No variable sets this, because one that is left over would silently weaken every command.
+    /// Use TLS, and accept any certificate of a member. Others can then intercept the connection.
+    #[arg(long, global = true)]
+    pub(crate) insecure_skip_tls_verify: bool,
+    /// With false, an address without a scheme uses TLS.
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) insecure_transport: Option<bool>,
 }
 
 impl NodeArgs {
@@ -42,6 +50,15 @@ impl NodeArgs {
         }
     }
 
+    /// Checks an address, and loads the certificates for it.
+    pub(crate) fn endpoint_at(&self, address: &str) -> Result<Endpoint> {
+        let skips = self.insecure_skip_tls_verify;
+        let wants_tls =
+            (skips || self.insecure_transport == Some(false)) && !address.contains(":/");
+        let scheme = if wants_tls { "https://" } else { "" };
+        Endpoint::parse_with(&format!("{scheme}{address}"), &self.files(), skips)
+    }
+
     /// Returns the TLS options that were typed, quoted for a shell, each after a space.
     pub(crate) fn typed_files(&self) -> String {
         let typed = self.without_variables();
@@ -50,13 +67,16 @@ impl NodeArgs {
             ("cert", typed.cert),
             ("key", typed.key),
         ];
-        let option = |(name, path): (&str, Option<PathBuf>)| {
-            Some(format!(
-                " --{name} {}",
-                shell_quote(&path?.to_string_lossy())
-            ))
-        };
-        files.into_iter().filter_map(option).collect()
+        let mut options = String::new();
+        for (name, path) in files {
+            if let Some(path) = path {
+                options += &format!(" --{name} {}", shell_quote(&path.to_string_lossy()));
+            }
+        }
+        if self.insecure_skip_tls_verify {
+            options += " --insecure-skip-tls-verify";
+        }
+        options
     }
 
     /// Returns only what was typed. The variables of a shell may be left over from another cluster.
@@ -72,6 +92,7 @@ impl NodeArgs {
             cacert: typed(self.cacert.as_ref(), "ETCDCTL_CACERT"),
             cert: typed(self.cert.as_ref(), "ETCDCTL_CERT"),
             key: typed(self.key.as_ref(), "ETCDCTL_KEY"),
+            ..*self
         }
     }
 }

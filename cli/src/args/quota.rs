@@ -13,7 +13,7 @@ pub(crate) enum QuotaCommand {
     /// Adds a rule, or replaces the whole rule that has this name.
     ///
     /// A prefix that has reached a limit accepts no new keys. Its values can grow to 110 % of the
-    /// size, and deletes always succeed. With authentication, the command requires the role root.
+    /// size, and further in steps of 1 KiB. With authentication, the command requires the role root.
     #[command(after_help = "\
 Examples:
   raftery quota set shop --prefix /shop/ --size 500Mi
@@ -58,11 +58,12 @@ pub(crate) struct QuotaSetArgs {
     /// The name of the rule in errors and metrics.
     #[arg(value_parser = rule_name)]
     pub(crate) name: String,
-    /// Count the keys that begin with this text. \xNN stands for a byte.
+    /// Count the keys that begin with this text. \xNN stands for a byte. Omit it to change
+    /// only the given limits of an existing rule.
     #[arg(long, value_parser = prefix)]
-    pub(crate) prefix: String,
+    pub(crate) prefix: Option<String>,
     /// Apply the limits separately to each child of the prefix, up to the next slash.
-    #[arg(long)]
+    #[arg(long, requires = "prefix")]
     pub(crate) each: bool,
     /// The limit on the size of the current keys and values, such as 500Mi. 0 blocks the prefix.
     #[arg(long, group = "limits", value_parser = size, allow_negative_numbers = true)]

@@ -43,14 +43,13 @@ fn parse(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, Stri
     } else if let Some(seconds) = text.strip_prefix('@') {
         Timestamp::strptime("%s%.f", seconds).map_err(|_| EXPECTED)?
     } else if text.eq_ignore_ascii_case("now") {
-        return Err("leave --time out to restore the newest state".to_owned());
+        return Err("expected a time in the past, such as '10m ago'".to_owned());
     } else {
         absolute(text, local)?
     };
     if time > now + CLOCK_DIFFERENCE_MAX {
         return Err(format!(
-            "{time} is in the future: it is {now:.0} now. Check the date and the zone, or leave --time \
-             out to restore the newest state"
+            "{time} is in the future: it is {now:.0} now. Check the date and the zone"
         ));
     }
     Ok(time)
@@ -123,10 +122,8 @@ fn numeric_offset(word: &str) -> Option<Offset> {
         None if digits.len() == 4 => digits.split_at_checked(2)?,
         None => (digits, "0"),
     };
-    let (hours, minutes) = (
-        hours.parse::<u8>().ok()?,
-        minutes.parse::<u8>().ok().filter(|it| *it < 60)?,
-    );
+    let hours = hours.parse::<u8>().ok()?;
+    let minutes = minutes.parse::<u8>().ok().filter(|it| *it < 60)?;
     Offset::from_seconds(sign * (i32::from(hours) * 3_600 + i32::from(minutes) * 60)).ok()
 }
 
@@ -141,17 +138,13 @@ fn in_named_zone(time: DateTime, name: &str, local: &TimeZone) -> Result<Timesta
         return in_zone(time, &zone);
     }
     // An abbreviation such as IST or CST has several meanings, so only the local one counts.
-    let candidates = local.to_ambiguous_timestamp(time);
-    let mut candidates = [candidates.earlier(), candidates.later()]
-        .into_iter()
-        .flatten();
-    match candidates.find(|it| {
-        local
-            .to_offset_info(*it)
-            .abbreviation()
-            .eq_ignore_ascii_case(name)
-            && local.to_datetime(*it) == time
-    }) {
+    let ambiguous = local.to_ambiguous_timestamp(time);
+    let fits = |it: &Timestamp| {
+        let info = local.to_offset_info(*it);
+        info.abbreviation().eq_ignore_ascii_case(name) && local.to_datetime(*it) == time
+    };
+    let candidates = [ambiguous.earlier(), ambiguous.later()];
+    match candidates.into_iter().flatten().find(fits) {
         Some(found) => Ok(found),
         None => Err(format!(
             "{name:?} is not this machine's zone at that time, and abbreviations are ambiguous; write UTC, \
@@ -166,14 +159,14 @@ fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Timestamp, String> {
         AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after } => {
             Err(format!(
                 "the clocks of that zone were changed then. Write one of these:\n  {}\n  {}",
-                as_option(time, before)?,
-                as_option(time, after)?
+                at_offset(time, before)?.display_with_offset(before),
+                at_offset(time, after)?.display_with_offset(after)
             ))
         }
     }
 }
 
-/// Returns the options for UTC and for this machine's zone.
+/// Returns the spellings for UTC and for this machine's zone.
 fn readings(time: DateTime, local: &TimeZone) -> Result<String, String> {
     let offsets = match local.to_ambiguous_timestamp(time).offset() {
         AmbiguousOffset::Unambiguous { offset } => vec![offset],
@@ -182,23 +175,16 @@ fn readings(time: DateTime, local: &TimeZone) -> Result<String, String> {
         }
     };
     let mut text = format!(
-        "Write one of these:\n  --time {}        for UTC",
+        "Write one of these:\n  {}        for UTC",
         at_offset(time, Offset::UTC)?
     );
     for offset in offsets {
         text += &format!(
             "\n  {}   for this machine's local time",
-            as_option(time, offset)?
+            at_offset(time, offset)?.display_with_offset(offset)
         );
     }
     Ok(text)
-}
-
-fn as_option(time: DateTime, offset: Offset) -> Result<String, String> {
-    Ok(format!(
-        "--time {}",
-        at_offset(time, offset)?.display_with_offset(offset)
-    ))
 }
 
 fn at_offset(time: DateTime, offset: Offset) -> Result<Timestamp, String> {
@@ -272,9 +258,7 @@ mod tests {
             ),
         ] {
             let error = in_berlin(text).unwrap_err();
-            let options = error
-                .lines()
-                .filter_map(|line| line.trim().strip_prefix("--time "));
+            let options = error.lines().filter_map(|line| line.strip_prefix("  "));
             let pasted = options.map(|rest| in_berlin(rest.split(' ').next().unwrap()).unwrap());
             assert_eq!(Vec::from_iter(pasted).join(" "), expected, "{error}");
         }
@@ -299,7 +283,7 @@ mod tests {
             ("2026-07-01 10:00 CET", "ambiguous"),
             ("2027-01-05 01:00 IST", "ambiguous"),
             ("2027-01-05 01:00 Europe/Atlantis", "doesn't know the zone"),
-            ("now", "leave --time out"),
+            ("now", "in the past"),
             ("01/02/2026 10:00 UTC", "expected"),
             ("26/01/02 10:00 UTC", "expected"),
             ("2026-02-30 10:00 UTC", "expected"),
@@ -310,6 +294,7 @@ mod tests {
         ] {
             let error = in_berlin(text).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");
+            assert!(!error.contains("--"), "several flags take a time: {error}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use clap::{Arg, Args, Subcommand};
 
 use super::kube::KubeArgs;
@@ -114,17 +114,11 @@ impl TargetArgs {
     /// the data would go to a cluster that the user does not mean.
     pub(crate) fn cluster(&self) -> Result<Option<String>> {
         if self.second.is_none() {
-            if let KubeArgs {
-                namespace: None,
-                context: None,
-                kubeconfig: None,
-            } = self.kube
-            {
-                return Ok(None);
-            }
-            bail!(
-                "-n, --context and --kubeconfig need two arguments, of which the first is the RaftCluster's NAME"
+            ensure!(
+                !self.kube.is_set(),
+                "-n, --context and --kubeconfig need two arguments, of which the first is the RaftCluster's NAME, or --cluster"
             );
+            return Ok(None);
         }
         ensure!(
             self.node.without_variables().endpoint.is_none(),

@@ -1,15 +1,22 @@
 //! `raftery backup choose`.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use raftery_backup::catalog::Moment;
 
 use super::shared;
 use crate::args::ChooseArgs;
+use crate::cluster::backup_pod;
+use crate::output::say;
 
 pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
-    let bucket = shared::open_for_names(&args.url)?;
+    if args.location.names_cluster()? {
+        let words = ["choose".to_owned(), format!("--history={}", args.history)];
+        return backup_pod::run(&args.location, "choose in", &words, Duration::ZERO).await;
+    }
+    let bucket = shared::open_for_names(&args.location.url)?;
     let catalog = shared::catalog(&bucket).await?;
     let failed = || format!("nothing was chosen in {}", bucket.url());
     let history = catalog
@@ -21,10 +28,7 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
         failed()
     );
     let rivals = catalog.rivals(history);
-    if let Some(owner) = rivals
-        .iter()
-        .find_map(|it| it.owner().filter(|_| history.owner().is_none()))
-    {
+    if let (None, Some(owner)) = (history.owner(), rivals.iter().find_map(|it| it.owner())) {
         anyhow::bail!(
             "{}: it also has data of {owner}. Give `backup run` an --owner, and name that in restores",
             failed()
@@ -34,11 +38,7 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
         .owner()
         .map_or(String::new(), |it| format!(" with --owner {it}"));
     if rivals.is_empty() {
-        return Ok(writeln!(
-            io::stdout(),
-            "Restores{whose} already use {}.",
-            history.id
-        )?);
+        return say(&format!("Restores{whose} already use {}.", history.id));
     }
     for label in catalog.choice_of(history) {
         bucket.put_label(history.id, &label).await?;

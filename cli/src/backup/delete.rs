@@ -1,16 +1,16 @@
 //! `raftery backup delete`.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use raftery_backup::Bucket;
-use raftery_backup::catalog::History;
 
 use super::shared;
 use crate::args::{DeleteArgs, FileArgs};
 use crate::output::{count, format_bytes, printable};
 use crate::progress::Progress;
+use crate::prompt;
 
 pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
     let bucket = shared::open_for_names(&args.url)?;
@@ -42,10 +42,16 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
     let amount = format!(
         "{} ({})",
         count(objects.len() as u64, "object"),
-        format_bytes(bytes as i64)
+        format_bytes(bytes)
     );
     if !args.yes {
-        confirm(&format!("{amount} in {url}"), &histories)?;
+        let listed = String::from_iter(histories.iter().map(|history| format!("{history}\n")));
+        let _ = write!(
+            io::stderr(),
+            "This permanently deletes {amount} in {url}:\n{listed}"
+        );
+        let question = "To delete this, type yes: ";
+        prompt::confirm(question, &["yes"], "nothing was deleted").await?;
     }
     let has_versions = Progress::during(async |progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;
@@ -73,21 +79,4 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
         kept += " The object storage keeps the data as old versions, until you or a lifecycle rule delete those.";
     }
     Ok(writeln!(io::stdout(), "Deleted {amount} in {url}.{kept}")?)
-}
-
-fn confirm(what: &str, histories: &[&History]) -> Result<()> {
-    let listed = String::from_iter(histories.iter().map(|history| format!("{history}\n")));
-    // A closed pipe must not pass for success, and without the question no answer counts.
-    let asked = write!(io::stderr(), "This permanently deletes {what}:\n{listed}");
-    ensure!(
-        asked.is_ok() && io::stdin().is_terminal(),
-        "there is no terminal to ask for confirmation, so nothing was deleted; to delete this, add --yes"
-    );
-    eprint!("To delete this, type yes: ");
-    let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();
-    ensure!(
-        answer.trim().eq_ignore_ascii_case("yes"),
-        "the answer was not yes, so nothing was deleted"
-    );
-    Ok(())
 }

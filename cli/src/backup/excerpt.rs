@@ -3,10 +3,11 @@
 //! It shares its container with the running backup. So it writes no file, yields the CPU, and exits before the
 //! container runs out of memory, at which point the kernel may kill all of the container's processes.
 
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use raftery_backup::{IfAbsent, Workplace, excerpt};
@@ -27,7 +28,7 @@ pub(super) async fn run(url: &str, query: &str, files: &FileArgs) -> Result<()> 
     let query = serde_json::from_str(query)
         .context("cannot parse the request; use the same version of raftery as the backup pod")?;
     protect_backup()?;
-    let bucket = shared::open(url, files, IfAbsent::Fail)?;
+    let bucket = shared::open(url, files.key_file.as_deref(), IfAbsent::Fail)?;
     Progress::during(async |progress| {
         let place = Workplace::without_files(Arc::new(progress.clone()));
         Box::pin(excerpt::write(&bucket, &place, &query, io::stdout())).await
@@ -47,10 +48,7 @@ fn protect_backup() -> Result<()> {
             thread::sleep(CHECK_PERIOD);
         }
         // The exit code reports the failure even if nobody reads the message.
-        let _ = io::Write::write_all(
-            &mut io::stderr(),
-            format!("raftery: {NO_MEMORY}\n").as_bytes(),
-        );
+        let _ = writeln!(io::stderr(), "raftery: {NO_MEMORY}");
         std::process::exit(1);
     });
     Ok(())

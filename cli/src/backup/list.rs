@@ -1,6 +1,8 @@
 //! `raftery backup list`.
 
-use anyhow::{Result, ensure};
+use std::time::Duration;
+
+use anyhow::Result;
 use jiff::Timestamp;
 use raftery_backup::catalog::{Catalog, History, Link, Owner, Span};
 use raftery_backup::name::HistoryId;
@@ -9,7 +11,7 @@ use serde::Serialize;
 use super::shared;
 use crate::args::ListArgs;
 use crate::cluster::backup_pod;
-use crate::output::{self, count, escape_key, format_bytes, format_table};
+use crate::output::{self, count, escape_key, format_bytes, format_seconds, format_table};
 
 /// The table names so many objects that belong to no backup. JSON and YAML have all.
 const OTHERS_SHOWN_MAX: usize = 5;
@@ -47,15 +49,12 @@ struct Gap {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<()> {
-    let is_name = (args.url.chars()).all(|it| it.is_ascii_alphanumeric() || it == '-');
-    if is_name && !args.url.is_empty() {
-        return backup_pod::list(&args.url, &args.kube, args.output).await;
+    if args.location.names_cluster()? {
+        let format = format!("{:?}", args.output).to_lowercase();
+        let words = ["list".to_owned(), "-o".to_owned(), format];
+        return backup_pod::run(&args.location, "list", &words, Duration::ZERO).await;
     }
-    ensure!(
-        !args.kube.is_set(),
-        "--namespace, --context and --kubeconfig need the name of a RaftCluster instead of a URL"
-    );
-    let catalog = shared::catalog(&shared::open_for_names(&args.url)?).await?;
+    let catalog = shared::catalog(&shared::open_for_names(&args.location.url)?).await?;
     output::print(args.output, &Listing::of(&catalog), |listing| {
         listing.describe(Timestamp::now())
     })
@@ -101,30 +100,17 @@ impl Listing {
         }
         let candidates = Vec::from_iter(self.histories.iter().filter(|it| it.is_candidate));
         for history in &candidates {
-            let which = if candidates.len() > 1 {
-                format!(" in {}", history.id)
-            } else {
-                String::new()
-            };
-            lines.extend(history.recovery_point.map(|point| {
-                format!(
-                    "Recovery point: {point:.3} ({}){which}",
-                    format_age(point, now)
-                )
-            }));
+            if let Some(point) = history.recovery_point {
+                let mut line = format!("Recovery point: {point:.3} ({})", format_age(point, now));
+                line.extend((candidates.len() > 1).then(|| format!(" in {}", history.id)));
+                lines.push(line);
+            }
         }
-        lines.extend(
-            self.histories
-                .iter()
-                .filter_map(|it| Some(format!("History {} {}.", it.id, it.parent?))),
-        );
-        for history in &self.histories {
-            lines.extend(
-                history
-                    .flaws
-                    .iter()
-                    .map(|flaw| format!("Problem in {}: {flaw}", history.id)),
-            );
+        for Summary { id, parent, .. } in &self.histories {
+            lines.extend(parent.map(|link| format!("History {id} {link}.")));
+        }
+        for Summary { id, flaws, .. } in &self.histories {
+            lines.extend(flaws.iter().map(|flaw| format!("Problem in {id}: {flaw}")));
         }
         if !self.others.is_empty() {
             lines.push(format!(
@@ -140,50 +126,38 @@ impl Listing {
 
     /// Has a row for each span and each gap, in the order of time.
     fn table(&self, now: Timestamp) -> String {
+        let row = |name: String, from: Timestamp, until: Timestamp| {
+            (
+                from,
+                vec![name, format!("{from:.3}"), format!("{until:.3}")],
+            )
+        };
         let mut rows = Vec::new();
         for history in &self.histories {
             let mut totals = vec![
-                format_bytes(history.bytes as i64),
+                format_bytes(history.bytes),
                 if history.is_encrypted { "yes" } else { "no" }.to_owned(),
                 history
                     .verified_at
                     .map_or("never".to_owned(), |time| format_age(time, now)),
             ];
             totals.extend(history.owner.as_ref().map(ToString::to_string));
-            let spans = history.spans.iter().map(|it| {
-                let revisions = format!("{}-{}", it.first_revision, it.last_revision);
-                (
-                    it.from,
-                    [
-                        format!("{:.3}", it.from),
-                        format!("{:.3}", it.until),
-                        revisions,
-                    ],
-                )
-            });
-            let nothing = history
-                .spans
-                .is_empty()
-                .then(|| (Timestamp::MAX, ["-"; 3].map(String::from)));
-            for (time, cells) in spans.chain(nothing) {
-                let id = vec![history.id.to_string()];
-                rows.push((
-                    time,
-                    [id, cells.into(), std::mem::take(&mut totals)].concat(),
-                ));
+            if history.spans.is_empty() {
+                let mut cells = vec![history.id.to_string()];
+                cells.extend(["-"; 3].map(String::from));
+                cells.append(&mut totals);
+                rows.push((Timestamp::MAX, cells));
+            }
+            for span in &history.spans {
+                let (time, mut cells) = row(history.id.to_string(), span.from, span.until);
+                cells.push(format!("{}-{}", span.first_revision, span.last_revision));
+                // This empties the totals, so only the first row of a history has them.
+                cells.append(&mut totals);
+                rows.push((time, cells));
             }
         }
         // The sort is stable, so a gap follows a span of one moment.
-        let gap = |it: &Gap| {
-            (
-                it.from,
-                vec![
-                    "(gap)".to_owned(),
-                    format!("{:.3}", it.from),
-                    format!("{:.3}", it.until),
-                ],
-            )
-        };
+        let gap = |it: &Gap| row("(gap)".to_owned(), it.from, it.until);
         rows.extend(self.gaps.iter().map(gap));
         rows.sort_by_key(|(time, _)| *time);
         let mut headings = vec![
@@ -195,12 +169,9 @@ impl Listing {
             "ENCRYPTED",
             "VERIFIED",
         ];
-        headings.extend(
-            self.histories
-                .iter()
-                .any(|it| it.owner.is_some())
-                .then_some("OWNER"),
-        );
+        if self.histories.iter().any(|it| it.owner.is_some()) {
+            headings.push("OWNER");
+        }
         format_table(&headings, rows.into_iter().map(|(_, row)| row))
     }
 }
@@ -220,11 +191,8 @@ fn gaps(mut spans: Vec<Span>) -> Vec<Gap> {
 }
 
 fn format_age(time: Timestamp, now: Timestamp) -> String {
-    match now.duration_since(time).as_secs() {
-        ..0 => "ahead of this host's clock".to_owned(),
-        seconds @ ..120 => format!("{seconds}s ago"),
-        seconds @ ..7_200 => format!("{}m ago", seconds / 60),
-        seconds @ ..172_800 => format!("{}h ago", seconds / 3_600),
-        seconds => format!("{}d ago", seconds / 86_400),
+    match now.duration_since(time).as_secs().try_into() {
+        Ok(seconds) => format_seconds(seconds) + " ago",
+        Err(_) => "ahead of this host's clock".to_owned(),
     }
 }

@@ -11,14 +11,14 @@ use raftery_backup::run::{Monitor, restore_own_until_done};
 use raftery_backup::{Bucket, IfAbsent};
 
 use super::shared;
-use crate::args::{FileArgs, RestoreArgs};
-use crate::output::{count, print_result};
+use crate::args::{FileArgs, RestoreArgs, program};
+use crate::output::{count, print};
 use crate::part_file::{Appender, PartFile};
 use crate::progress::Progress;
 use crate::target::Target;
 use crate::{login, signals};
 
-pub(super) async fn run(args: &RestoreArgs, files: &FileArgs, program: &'static str) -> Result<()> {
+pub(super) async fn run(args: &RestoreArgs, files: &FileArgs) -> Result<()> {
     let url = shared::url(&args.target)?;
     let names_cluster =
         args.target.cluster()?.is_some() || args.target.node.without_variables().endpoint.is_some();
@@ -29,12 +29,14 @@ pub(super) async fn run(args: &RestoreArgs, files: &FileArgs, program: &'static 
     ensure!(
         args.output.is_some() || !args.keys.is_set(),
         "--prefix and --match need -o FILE. `{program} import` loads that snapshot into a new cluster. To bring keys back \
-         in a running cluster, use `{program} rewind`"
+         in a running cluster, use `{program} rewind`",
+        program = program()
     );
-    let bucket = shared::open(url, files, IfAbsent::Fail)?.with_owner(args.whose.owner.clone());
+    let bucket = shared::open(url, files.key_file.as_deref(), IfAbsent::Fail)?
+        .with_owner(args.whose.owner.clone());
     match &args.output {
         Some(path) => into_file(args, files, &bucket, path).await,
-        None => into_cluster(args, files, &bucket, program).await,
+        None => into_cluster(args, files, &bucket).await,
     }
 }
 
@@ -78,17 +80,20 @@ async fn into_file(
             bucket,
             &place,
             choice(args),
-            selection,
+            selection.clone(),
             file.appender()?,
             Appender::append,
         )
         .await?;
+        if let Some(warning) = selection.as_ref().and_then(|it| it.neighbour_warning()) {
+            progress.note(&warning);
+        }
         progress.wait("Syncing the file");
         file.commit().map(|()| restored)
     };
     let restored =
         Progress::during(async |progress| signals::cancelling(write(progress)).await).await?;
-    print_result(args.json, &restored, |it| {
+    print(args.json.output(), &restored, |it| {
         format!(
             "{} The snapshot {} has revision {}.",
             describe(it),
@@ -98,23 +103,11 @@ async fn into_file(
     })
 }
 
-async fn into_cluster(
-    args: &RestoreArgs,
-    files: &FileArgs,
-    bucket: &Bucket,
-    program: &'static str,
-) -> Result<()> {
+async fn into_cluster(args: &RestoreArgs, files: &FileArgs, bucket: &Bucket) -> Result<()> {
     let user = login::user(&args.target.login)?;
     let prepare = async |progress: &Progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;
-        let target = Target::find(
-            &args.target,
-            user.clone(),
-            Purpose::Import,
-            program,
-            progress,
-        )
-        .await?;
+        let target = Target::find(&args.target, user.clone(), Purpose::Import, progress).await?;
         let owner = shared::owner(&args.whose, &target);
         let own = shared::open_own(files)?.map(|it| it.with_owner(owner.clone()));
         anyhow::Ok((
@@ -183,7 +176,7 @@ fn report(args: &RestoreArgs, outcome: Outcome) -> Result<()> {
             "The cluster serves clients already, and is unchanged.".to_owned(),
         ),
     };
-    print_result(args.json, &restored, |_| text)
+    print(args.json.output(), &restored, |_| text)
 }
 
 fn describe(restored: &Restored) -> String {

@@ -1,11 +1,12 @@
 //! `raftery backup run`.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use raftery_backup::IfAbsent;
 use raftery_backup::client::{Purpose, Session};
-use raftery_backup::run::{self, Monitor, Settings};
+use raftery_backup::run::{self, Monitor, Order, Settings};
 
 use super::shared;
 use crate::args::{FileArgs, RunArgs};
@@ -13,7 +14,9 @@ use crate::progress::Progress;
 use crate::target::Target;
 use crate::{login, signals};
 
-pub(super) async fn run(args: RunArgs, files: &FileArgs, program: &'static str) -> Result<()> {
+const ORDER_CHECK_PERIOD: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(args: RunArgs, files: &FileArgs) -> Result<()> {
     let url = shared::url(&args.target)?.to_owned();
     let user = login::user(&args.target.login)?;
     let settings = Settings {
@@ -25,27 +28,56 @@ pub(super) async fn run(args: RunArgs, files: &FileArgs, program: &'static str) 
     };
     let result = Progress::logging(async move |progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;
-        let target = Target::find(&args.target, user, Purpose::Snapshot, program, progress).await?;
+        let target = Target::find(&args.target, user, Purpose::Snapshot, progress).await?;
         let owner = shared::owner(&args.whose, &target);
         let cluster = Session::new(Rc::new(target));
-        let bucket = shared::open(&url, files, IfAbsent::Create)?.with_owner(owner);
-        let monitor = monitor()?;
-        let work = signals::stopping(
-            "the latest changes may be missing in the backup",
-            async |stop| run::run(&bucket, &place, &cluster, settings, &monitor, stop).await,
-        );
+        let bucket =
+            shared::open(&url, files.key_file.as_deref(), IfAbsent::Create)?.with_owner(owner);
+        let monitor = Monitor::default();
+        let loss = "the latest changes may be missing in the backup";
+        // Each order gets a run of its own, which begins like a new process.
+        let work = signals::stopping(loss, async |mut stop| {
+            loop {
+                let (text, mut is_outdated) = (order_text(), false);
+                let next = monitor.for_next_run(parse_order(&text)?);
+                let end = async {
+                    tokio::select! {
+                        biased;
+                        () = &mut stop => {}
+                        () = order_changes(&text) => is_outdated = true,
+                    }
+                };
+                let result = run::run(&bucket, &place, &cluster, settings, &next, end).await;
+                if !is_outdated {
+                    return result;
+                }
+                if let Err(error) = result {
+                    progress.note(&format!("Warning: {error:#}"));
+                }
+            }
+        });
         shared::serving(args.listen.as_deref(), &monitor, progress, work).await
     });
     // As text, even a closed pipe is a failure.
     result.await.map_err(|error| anyhow!("{error:#}"))
 }
 
-/// The operator sets this variable during a restore in place. Older programs ignore it.
-fn monitor() -> Result<Monitor> {
-    let Ok(text) = std::env::var("RAFTERY_BACKUP_ORDER") else {
-        return Ok(Monitor::default());
-    };
-    serde_json::from_str(&text)
-        .map(Monitor::with_order)
-        .context("cannot read RAFTERY_BACKUP_ORDER, which only the operator should set")
+/// The operator gives an order during a restore in place. Older binaries ignore both variables.
+fn order_text() -> String {
+    let file = || std::fs::read_to_string(std::env::var_os("RAFTERY_BACKUP_ORDER_FILE")?).ok();
+    let text = std::env::var("RAFTERY_BACKUP_ORDER").ok();
+    text.or_else(file).unwrap_or_default()
+}
+
+fn parse_order(text: &str) -> Result<Option<Order>> {
+    let order = (!text.is_empty()).then(|| serde_json::from_str(text));
+    order
+        .transpose()
+        .context("cannot read RAFTERY_BACKUP_ORDER or its file, which only the operator should set")
+}
+
+async fn order_changes(known: &str) {
+    while order_text() == known {
+        tokio::time::sleep(ORDER_CHECK_PERIOD).await;
+    }
 }

@@ -1,6 +1,7 @@
 //! The steps that several subcommands have in common.
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use raftery_backup::catalog::{Catalog, History, Moment, Owner};
@@ -15,14 +16,14 @@ use crate::progress::Progress;
 use crate::target::Target;
 
 /// Opens a backup with its keys.
-pub(crate) fn open(url: &str, files: &FileArgs, if_absent: IfAbsent) -> Result<Bucket> {
-    let keys = files.key_file.as_deref().map(Keys::load).transpose()?;
+pub(crate) fn open(url: &str, key_file: Option<&Path>, if_absent: IfAbsent) -> Result<Bucket> {
+    let keys = key_file.map(Keys::load).transpose()?;
     Bucket::open(url, keys.unwrap_or_default(), if_absent).inspect(warn)
 }
 
 /// Opens a backup whose contents are not read.
 pub(super) fn open_for_names(url: &str) -> Result<Bucket> {
-    Bucket::open(url, Keys::default(), IfAbsent::Fail).inspect(warn)
+    open(url, None, IfAbsent::Fail)
 }
 
 /// Opens the backup that a cluster writes, if it is told to restore another one. A missing directory is none.
@@ -108,11 +109,7 @@ pub(super) fn url(target: &TargetArgs) -> Result<&str> {
 }
 
 pub(super) async fn catalog(bucket: &Bucket) -> Result<Catalog> {
-    Progress::during(async |progress| {
-        progress.wait("Listing the backup");
-        bucket.catalog().await
-    })
-    .await
+    Progress::waiting("Listing the backup", bucket.catalog()).await
 }
 
 /// Returns the named history, or else all. Fails if that is none.

@@ -11,7 +11,7 @@ use crate::progress::Progress;
 
 /// Returns false if there is a problem.
 pub(super) async fn run(args: &VerifyArgs, files: &FileArgs) -> Result<bool> {
-    let bucket = shared::open(&args.url, files, IfAbsent::Fail)?;
+    let bucket = shared::open(&args.url, files.key_file.as_deref(), IfAbsent::Fail)?;
     let catalog = shared::catalog(&bucket).await?;
     let verdicts = Progress::during(async |progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;

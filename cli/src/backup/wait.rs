@@ -1,7 +1,6 @@
 //! `raftery backup wait`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -12,6 +11,8 @@ use tokio::time::{sleep, timeout};
 
 use super::shared;
 use crate::args::WaitArgs;
+use crate::cluster::backup_pod;
+use crate::output::say;
 use crate::progress::Progress;
 
 /// Object stores charge for each listing, so the pauses grow.
@@ -19,6 +20,14 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: &WaitArgs) -> Result<()> {
+    if args.location.names_cluster()? {
+        let limit = format!("--timeout={}ms", args.timeout.as_millis());
+        let mut words = vec!["wait".to_owned(), limit];
+        words.extend(args.revision.map(|it| format!("--revision={it}")));
+        words.extend(args.restorable.then(|| "--restorable".to_owned()));
+        words.extend(args.whose.owner.iter().map(|it| format!("--owner={it}")));
+        return backup_pod::run(&args.location, "wait for", &words, args.timeout).await;
+    }
     let mut last_seen = "The first listing has not finished".to_owned();
     let result = Progress::during(async |progress| {
         timeout(args.timeout, poll(args, progress, &mut last_seen)).await
@@ -32,7 +41,7 @@ pub(super) async fn run(args: &WaitArgs) -> Result<()> {
             humantime::format_duration(args.timeout)
         );
     };
-    Ok(writeln!(io::stdout(), "{}", summary?)?)
+    say(&summary?)
 }
 
 async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> Result<String> {
@@ -42,7 +51,7 @@ async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> R
     loop {
         if bucket.is_none() {
             // A `backup run` that has just been started will create its directory.
-            bucket = shared::if_present(shared::open_for_names(&args.url))?;
+            bucket = shared::if_present(shared::open_for_names(&args.location.url))?;
         }
         *last_seen = match &bucket {
             None => "Its directory doesn't exist".to_owned(),

@@ -1,6 +1,8 @@
 //! Chooses what a user should do next.
 
 use raftery_console::Level;
+use raftery_status::names::conditions::{BACKUP_CURRENT, RECONCILING, STALLED, WRITABLE};
+use raftery_status::names::reasons::TOO_FEW_MEMBERS;
 
 use super::freshness::Freshness;
 use super::resource::{Condition, RaftCluster};
@@ -15,8 +17,7 @@ pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> S
             format!("Resolve the problem \"{}\".", worst.title)
         }
         (action, None) if action == NOTHING_TO_DO => {
-            let mut conditions = cluster.status.conditions.iter();
-            let warning = conditions.find(|it| it.is_disaster_warning());
+            let warning = cluster.find_condition(Condition::is_disaster_warning);
             warning.map_or(action, |it| it.message.clone())
         }
         (action, _) => action,
@@ -28,14 +29,14 @@ fn operators_next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> St
         return freshness.remedy();
     }
     let status = &cluster.status;
-    let is_stalled = cluster.condition("Stalled", "True").is_some();
+    let is_stalled = cluster.condition(STALLED, "True").is_some();
     if cluster.is_stopped() && !is_stalled {
-        return match cluster.condition("BackupCurrent", "False") {
+        return match cluster.condition(BACKUP_CURRENT, "False") {
             Some(backup) => backup.message.clone(),
             None => format!("To start the cluster, run {}.", cluster.start_command()),
         };
     }
-    let is_working = cluster.condition("Reconciling", "True").is_some() && !is_stalled;
+    let is_working = cluster.condition(RECONCILING, "True").is_some() && !is_stalled;
     let describe = cluster.kubectl("describe raftcluster", &[]);
     match (&status.advice, worst_condition(cluster)) {
         (Some(advice), _) if is_working => format!("If this does not resolve itself: {advice}"),
@@ -61,12 +62,12 @@ pub(super) fn worst_condition(cluster: &RaftCluster) -> Option<&Condition> {
     let conditions = (cluster.status.conditions.iter()).filter(|c| !c.is_disaster_warning());
     // One or two members are the user's choice.
     let failing =
-        conditions.filter(|c| !c.is_normal() && !c.is_open_access() && c.reason != "TooFewMembers");
+        conditions.filter(|c| !c.is_normal() && !c.is_open_access() && c.reason != TOO_FEW_MEMBERS);
     failing.min_by_key(|c| {
         (
             c.status == "Unknown",
             !c.names_command(),
-            c.kind != "Writable",
+            c.kind != WRITABLE,
         )
     })
 }

@@ -22,8 +22,8 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::evidence::{Evidence, Lease, MEMBER_PODS, Pod, Reading};
+use super::forward::PROTOCOL;
 use super::namespace::Namespace;
-use super::request::Request;
 use super::resource::RaftCluster;
 use super::{kubeconfig, proxy};
 use crate::args::KubeArgs;
@@ -178,31 +178,12 @@ impl ClusterApi {
         })
     }
 
-    /// Opens a WebSocket of this protocol to a port of a pod.
-    pub(super) async fn port_forward(
-        &self,
-        pod: &str,
-        port: u16,
-        protocol: &str,
-    ) -> Result<Upgraded> {
-        let remedy = "run `kubectl port-forward`, and use --endpoint in place of the name";
-        self.open_socket(
-            pod,
-            "portforward",
-            &format!("ports={port}"),
-            protocol,
-            remedy,
-        )
-        .await
-    }
-
     /// Opens a WebSocket to a subresource of a pod. `remedy` is for a proxy that allows none.
     pub(super) async fn open_socket(
         &self,
         pod: &str,
         subresource: &str,
         query: &str,
-        protocol: &str,
         remedy: &str,
     ) -> Result<Upgraded> {
         let mut key = vec![0; 16];
@@ -217,7 +198,7 @@ impl ClusterApi {
             .header("upgrade", "websocket")
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", base64_key)
-            .header("sec-websocket-protocol", protocol)
+            .header("sec-websocket-protocol", PROTOCOL)
             .body(Body::empty())?;
         // From version 1.35 on, Kubernetes asks for both verbs.
         let rights = format!("the permissions get and create on pods/{subresource}");
@@ -226,21 +207,14 @@ impl ClusterApi {
         let agreed = response.headers().get("sec-websocket-protocol");
         ensure!(
             response.status() == StatusCode::SWITCHING_PROTOCOLS
-                && agreed.is_some_and(|name| name == protocol),
+                && agreed.is_some_and(|name| name == PROTOCOL),
             "{} did not open a WebSocket; {remedy}",
             self.server
         );
         Ok(self.in_time(hyper::upgrade::on(response)).await??)
     }
 
-    /// Stores a request. Returns false, and stores nothing, if the RaftCluster has changed since it
-    /// was read: somebody else may have made a request in between.
-    pub(super) async fn annotate(&self, request: &Request<'_>) -> Result<bool> {
-        self.patch_annotation(request.cluster, request.key, Some(&request.value))
-            .await
-    }
-
-    /// Like [`Self::annotate`]. `None` removes the annotation.
+    /// Like [`Self::patch`]. `None` removes the annotation.
     pub(super) async fn patch_annotation(
         &self,
         cluster: &RaftCluster,
@@ -251,7 +225,7 @@ impl ClusterApi {
             .await
     }
 
-    /// Like [`Self::annotate`], for any merge patch.
+    /// Applies a merge patch. Returns false, and stores nothing, if the RaftCluster has changed since it was read.
     pub(super) async fn patch(&self, cluster: &RaftCluster, mut patch: Value) -> Result<bool> {
         const IN_DOUBT: &str = "the request may or may not be stored, so check the status";
         let metadata = &cluster.metadata;

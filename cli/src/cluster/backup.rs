@@ -1,6 +1,10 @@
 //! Describes the backup of a RaftCluster, and how to restore it after a lost quorum.
 
-use super::origin::Backup;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftery_status::BackupStatus;
+use raftery_status::names::conditions::STALLED;
+use raftery_status::names::reasons::QUORUM_LOST;
+
 use super::resource::RaftCluster;
 use super::screen::{Screen, shell_quote};
 use crate::args::version_numbers;
@@ -9,24 +13,26 @@ use crate::args::version_numbers;
 const IN_PLACE_VERSION: [u64; 3] = [0, 10, 0];
 
 /// A RaftCluster that was created again during an outage has its backup only in the spec or its defaults.
-pub(super) fn of(cluster: &RaftCluster) -> Option<Backup> {
+pub(super) fn of(cluster: &RaftCluster) -> Option<BackupStatus> {
     cluster.status.backup.clone().or_else(|| {
         let source = || cluster.spec.bootstrap.backup.as_ref()?.url.as_deref();
-        Some(Backup {
+        Some(BackupStatus {
             url: cluster.backup_url().or_else(source)?.to_owned(),
-            ..Backup::default()
+            ..BackupStatus::default()
         })
     })
 }
 
-pub(super) fn describe(backup: &Backup) -> String {
+pub(super) fn describe(backup: &BackupStatus) -> String {
     let mut parts = vec![backup.url.clone()];
     parts.extend(backup.revision.map(|it| format!("revision {it}")));
-    if let (Some(from), Some(until)) = (&backup.recoverable_from, &backup.recoverable_until) {
+    if let (Some(Time(from)), Some(Time(until))) =
+        (&backup.recoverable_from, &backup.recoverable_until)
+    {
         parts.push(format!("restores from {from} until {until}"));
     }
     parts.push(match &backup.verified_at {
-        Some(at) => format!("verified at {at}"),
+        Some(Time(at)) => format!("verified at {at}"),
         None if backup.revision.is_none() => "contents not reported".to_owned(),
         None => "not verified yet".to_owned(),
     });
@@ -44,7 +50,7 @@ pub(super) fn describe(backup: &Backup) -> String {
 }
 
 /// Adds the steps of a restore. They delete volumes, so they are left to the user.
-pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut Screen) {
+pub(super) fn show_restore(cluster: &RaftCluster, backup: &BackupStatus, screen: &mut Screen) {
     let version = cluster.status.version.as_deref().and_then(version_numbers);
     if cluster.backup_url().is_some()
         && cluster.status.lineage.is_some()
@@ -98,8 +104,8 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &Backup, screen: &mut 
 /// Explains the only way back for a cluster that has lost its quorum and lists no survivor.
 /// Returns false if this is no such cluster, or if it has no backup.
 pub(super) fn show_last_resort(cluster: &RaftCluster, screen: &mut Screen) -> bool {
-    let stalled = cluster.condition("Stalled", "True");
-    let is_lost = stalled.is_some_and(|it| it.reason == "QuorumLost");
+    let stalled = cluster.condition(STALLED, "True");
+    let is_lost = stalled.is_some_and(|it| it.reason == QUORUM_LOST);
     let status = &cluster.status;
     let Some(backup) = of(cluster).filter(|_| is_lost && status.recovery.is_none()) else {
         return false;

@@ -18,10 +18,9 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::api::ClusterApi;
 use super::evidence::CLUSTER_LABEL;
-use super::forward::PROTOCOL;
 use super::resource::RaftCluster;
 use super::screen::shell_quote;
-use crate::args::{KubeArgs, Output};
+use crate::args::{KubeArgs, LocationArgs};
 use crate::output::printable_lines;
 use crate::progress::Progress;
 
@@ -40,52 +39,49 @@ pub(crate) struct BackupPod {
     remedy: String,
 }
 
-pub(crate) async fn list(name: &str, kube: &KubeArgs, output: Output) -> Result<()> {
-    let find = async {
-        let api = ClusterApi::connect(kube, false)?;
-        let cluster = api.list().await?.0.into_cluster(name)?;
-        anyhow::Ok((api, cluster))
-    };
-    let (api, cluster) = find.await.with_context(|| {
-        format!("cannot read RaftCluster {name} (for a directory, write ./{name})")
+/// Runs a subcommand of `raftery backup` in the pod of the named RaftCluster, and prints its output. `words` are the
+/// subcommand and its flags, `what` continues "cannot", and `wait` is the subcommand's own timeout.
+pub(crate) async fn run(
+    args: &LocationArgs,
+    what: &str,
+    words: &[String],
+    wait: Duration,
+) -> Result<()> {
+    let name = &args.url;
+    let (api, cluster) = connect(name, &args.kube).await.with_context(|| {
+        format!("cannot read RaftCluster {name} (for a backup, write ./{name} or a URL such as s3://BUCKET/PREFIX)")
     })?;
     let backup = super::backup::of(&cluster).with_context(|| {
         format!("{cluster} has no backup, neither in spec.backup nor from the chart's defaults")
     })?;
-    let remedy = format!(
-        "with the backup's credentials or volume, run `raftery backup list {}`",
-        shell_quote(&backup.url)
-    );
+    let mut arguments = Vec::from_iter(words.iter().map(String::as_str));
+    let mut quoted = Vec::from_iter(arguments.iter().copied().map(shell_quote));
+    quoted.insert(1, shell_quote(&backup.url));
+    let command = quoted.join(" ");
+    let remedy = format!("with the backup's credentials or volume, run `raftery backup {command}`");
     let pod = BackupPod::find(api, &cluster, remedy).await?;
-    let format = match output {
-        Output::Table => "table",
-        Output::Json => "json",
-        Output::Yaml => "yaml",
-    };
-    let (mut listing, mut errors) = (Vec::new(), Vec::new());
-    let arguments = ["list", "-o", format, "--", &pod.url];
-    let run = pod.run(&arguments, &mut listing, |data| {
-        errors.extend_from_slice(data);
+    arguments.extend(["--", pod.url.as_str()]);
+    let text = |data: &[u8]| printable_lines(&String::from_utf8_lossy(data));
+    let (mut output, limit) = (Vec::new(), TIMEOUT + wait);
+    let run = pod.run(&arguments, &mut output, |data| {
+        let _ = write!(io::stderr(), "{}", text(data));
     });
-    let result = timeout(TIMEOUT, run)
-        .await
-        .with_context(|| format!("no result within {} s", TIMEOUT.as_secs()));
-    let [listing, errors] =
-        [listing, errors].map(|it| printable_lines(&String::from_utf8_lossy(&it)));
-    if !errors.is_empty() {
-        writeln!(io::stderr(), "{}", errors.trim_end())?;
-    }
-    result
-        .flatten()
-        .with_context(|| format!("cannot list {} in pod {}", pod.url, pod.name))?;
-    Ok(writeln!(io::stdout(), "{}", listing.trim_end())?)
+    let late = || format!("no result within {} s", limit.as_secs());
+    let result = timeout(limit, run).await.with_context(late).flatten();
+    result.with_context(|| format!("cannot {what} {} in pod {}", pod.url, pod.name))?;
+    Ok(writeln!(io::stdout(), "{}", text(&output).trim_end())?)
+}
+
+async fn connect(name: &str, kube: &KubeArgs) -> Result<(ClusterApi, RaftCluster)> {
+    let api = ClusterApi::connect(kube, false)?;
+    let cluster = api.list().await?.0.into_cluster(name)?;
+    Ok((api, cluster))
 }
 
 impl BackupPod {
     /// Returns `None` if the RaftCluster has no backup.
     pub(crate) async fn for_excerpt(name: &str, kube: &KubeArgs) -> Result<Option<Self>> {
-        let api = ClusterApi::connect(kube, false)?;
-        let cluster = api.list().await?.0.into_cluster(name)?;
+        let (api, cluster) = connect(name, kube).await?;
         let Some(backup) = super::backup::of(&cluster) else {
             return Ok(None);
         };
@@ -103,9 +99,7 @@ impl BackupPod {
         out: &mut impl Write,
         progress: &Progress,
     ) -> Result<()> {
-        let Self {
-            name, url, remedy, ..
-        } = self;
+        let (name, url, remedy) = (&self.name, &self.url, &self.remedy);
         let mut errors = Vec::new();
         let show = |data: &[u8]| {
             errors.extend_from_slice(data);
@@ -168,7 +162,7 @@ impl BackupPod {
         let query = format!("container={CONTAINER}&stdout=true&stderr=true&command={command}");
         let socket = self
             .api
-            .open_socket(&self.name, "exec", &query, PROTOCOL, &self.remedy);
+            .open_socket(&self.name, "exec", &query, &self.remedy);
         relay(socket.await?, out, on_stderr).await
     }
 }

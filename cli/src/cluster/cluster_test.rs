@@ -75,10 +75,11 @@ pub(super) fn output_with(line: &str, clusters: &[&Value], evidence: &Evidence) 
         name: "shop".to_owned(),
         clusters: serde_json::from_value(json!(clusters)).unwrap(),
     };
-    let mut screen = Screen::new("kubectl raftery", command.kube());
+    let mut screen = Screen::new(command.kube());
+    screen.program = "kubectl raftery";
     match evaluate(&command, &namespace, evidence, &mut screen) {
         Ok(None) => screen.text(),
-        Ok(Some(Request { key, value, .. })) => format!("{}{key}={value}", screen.text()),
+        Ok(Some((key, value))) => format!("{}{key}={value}", screen.text()),
         Err(error) => format!("error: {error}"),
     }
 }
@@ -285,4 +286,27 @@ fn the_status_shows_restore_queue_defaults_and_guard() {
     ] {
         assert_says("status", &[&demo], line);
     }
+}
+
+#[test]
+fn a_member_is_taken_only_from_the_named_cluster() {
+    let mut other = demo();
+    other["metadata"]["name"] = json!("other");
+    other["status"]["members"] = json!([]);
+    let both = [&demo(), &other];
+    assert_says(
+        "replace demo-1 --cluster demo",
+        &both,
+        "Requested the replacement",
+    );
+    assert_says(
+        "replace demo-1 --cluster other",
+        &both,
+        "no member in RaftCluster shop/other",
+    );
+    assert_says(
+        "transfer demo-1 --cluster third",
+        &both,
+        "has no RaftCluster",
+    );
 }

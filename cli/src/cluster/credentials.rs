@@ -2,10 +2,11 @@
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::Secret;
+use raftery_status::ClientAccess;
 use raftery_tls::{Certificate, Identity, Settings, Source, Tls, Trust};
 
 use super::api::ClusterApi;
-use super::env::{Access, client_secret};
+use super::env::{client_secret, served_access, value};
 use super::resource::RaftCluster;
 use crate::args::NodeArgs;
 
@@ -29,8 +30,8 @@ impl Credentials {
             cluster.client_name(),
             cluster.metadata.namespace
         )];
-        let access = Access::of(cluster)?;
-        if access == Access::Plaintext {
+        let access = served_access(cluster)?;
+        if access == ClientAccess::Plaintext {
             return Ok(Self { tls: None, hosts });
         }
         let own_server = cluster.spec.tls.server.as_ref();
@@ -44,14 +45,12 @@ impl Credentials {
             hosts.splice(..0, certificate.as_deref().and_then(first_host));
             hosts.extend(["127.0.0.1", "localhost"].map(String::from));
         }
-        let (typed, has_own_ca) = (
-            args.without_variables(),
-            cluster.spec.tls.client_ca.is_some(),
-        );
+        let typed = args.without_variables();
+        let has_own_ca = cluster.spec.tls.client_ca.is_some();
         let args = if has_own_ca { args } else { &typed };
         let mut identity = args.files().identity()?;
         let mut authorities = args.cacert.clone().map(Source::File);
-        let lacks_identity = identity.is_none() && access == Access::MutualTls;
+        let lacks_identity = identity.is_none() && access == ClientAccess::MutualTls;
         if has_own_ca {
             anyhow::ensure!(
                 !lacks_identity,
@@ -78,7 +77,10 @@ impl Credentials {
         }
         let tls = Some(Tls::new(Settings {
             identity,
-            trust: authorities.map_or(Trust::System, Trust::Authorities),
+            trust: match args.insecure_skip_tls_verify {
+                true => Trust::Anyone,
+                false => authorities.map_or(Trust::System, Trust::Authorities),
+            },
             ..Settings::default()
         })?);
         Ok(Self { tls, hosts })
@@ -111,10 +113,6 @@ fn pem(secret: &Secret, key: &str) -> Option<Source> {
 }
 
 fn text(secret: &Secret, key: &str) -> Option<String> {
-    let value = secret
-        .data
-        .as_ref()?
-        .get(key)
-        .filter(|value| !value.0.is_empty())?;
-    Some(String::from_utf8_lossy(&value.0).into_owned())
+    let bytes = value(secret, key).ok().filter(|it| !it.is_empty())?;
+    Some(String::from_utf8_lossy(bytes).into_owned())
 }

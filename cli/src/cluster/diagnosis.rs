@@ -4,10 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use futures::future::LocalBoxFuture;
-use futures::{FutureExt, future};
-use raftery_client::{Connection, User};
-use raftery_console::{Cluster, Invocation, Level, Overview, Supervision};
+use raftery_client::User;
+use raftery_console::{Level, Overview};
+use raftery_status::names::conditions::WRITABLE;
 
 use super::freshness::Freshness;
 use super::resource::RaftCluster;
@@ -17,31 +16,23 @@ use crate::args::{DirectArgs, Failure, KubeArgs};
 /// The operator's view is shown without the members' after this time.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The pods of a RaftCluster, without the operator's findings, which `status` shows by itself.
-struct Members(SupervisedCluster, Supervision);
-
 /// Returns `None` if no member is expected to respond. The error says why the members could not be queried.
 pub(super) async fn diagnose(
     cluster: &RaftCluster,
     kube: &KubeArgs,
     direct: &DirectArgs,
     user: Option<User>,
-    program: &'static str,
 ) -> Option<Result<Overview, String>> {
     if cluster.is_stopped() || !cluster.status.members.iter().any(|it| it.is_voter()) {
         return None;
     }
     let ask = async {
         let name = Some(cluster.metadata.name.as_str());
-        let pods = SupervisedCluster::find(name, kube, &direct.node(), user, program).await?;
-        let supervision = Supervision {
-            has_operator: true,
-            is_writable: cluster.condition("Writable", "True").is_some(),
-            remedy: supervised::REMEDY,
-            findings: Vec::new(),
-            backup: pods.unverified_backup(cluster),
-        };
-        let overview = raftery_console::overview(Rc::new(Members(pods, supervision))).await?;
+        let mut pods = SupervisedCluster::find(name, kube, &direct.node(), user).await?;
+        let is_writable = cluster.condition(WRITABLE, "True").is_some();
+        let backup = pods.unverified_backup(cluster);
+        pods.supervision = Some(supervised::supervision(is_writable, Vec::new(), backup));
+        let overview = raftery_console::overview(Rc::new(pods)).await?;
         if overview.members.is_empty() {
             bail!(
                 "{}",
@@ -61,7 +52,7 @@ pub(super) async fn diagnose(
 pub(super) fn failure(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Option<Failure> {
     let is_writable = match freshness.overview() {
         Some(overview) => overview.writes.level == Level::Good,
-        None => !freshness.is_stale() && cluster.condition("Writable", "True").is_some(),
+        None => !freshness.is_stale() && cluster.condition(WRITABLE, "True").is_some(),
     };
     if !is_writable {
         return Some(Failure::Unwritable);
@@ -75,30 +66,4 @@ pub(super) fn failure(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Optio
         || (status.members.iter())
             .any(|it| it.problem.is_some() || it.shedding.is_some() || it.slow_since.is_some());
     has_problem.then_some(Failure::Problem)
-}
-
-impl Cluster for Members {
-    fn title(&self) -> String {
-        self.0.title()
-    }
-
-    fn addresses(&self, advertised: Vec<String>) -> Vec<String> {
-        self.0.addresses(advertised)
-    }
-
-    fn user(&self) -> Option<&User> {
-        self.0.user()
-    }
-
-    fn connect<'a>(&'a self, pod: &'a str) -> LocalBoxFuture<'a, Result<Connection>> {
-        self.0.connect(pod)
-    }
-
-    fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
-        future::ready(self.1.clone()).boxed_local()
-    }
-
-    fn invocation(&self) -> Invocation {
-        self.0.invocation()
-    }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::core::v1::Secret;
+use raftery_status::ClientAccess;
 use tempfile::NamedTempFile;
 
 use super::api::ClusterApi;
@@ -28,19 +29,11 @@ const OWN_ENDPOINT: &str = "RAFTERY_ENDPOINT";
 const USER_VARIABLE: &str = "ETCDCTL_USER";
 const PASSWORD_VARIABLE: &str = "ETCDCTL_PASSWORD";
 
-/// The way in which clients connect.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
-    MutualTls,
-    Tls,
-    Plaintext,
-}
-
 pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
     let api = ClusterApi::connect(&target.kube, false)?;
     let (namespace, _) = api.list().await?;
     let cluster = namespace.cluster(target.cluster.as_deref())?;
-    let access = Access::of(cluster)?;
+    let access = served_access(cluster)?;
     let user = user.map(|name| User::find(cluster, &name)).transpose()?;
     let dir = || -> Result<PathBuf> {
         let dir = match &dir {
@@ -51,7 +44,7 @@ pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
         };
         Ok(std::path::absolute(dir)?)
     };
-    let mut script = if access == Access::Plaintext {
+    let mut script = if access == ClientAccess::Plaintext {
         plaintext(cluster)
     } else {
         let name = user.map_or_else(|| cluster.client_name(), |user| user.secret_name(cluster));
@@ -59,13 +52,13 @@ pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
         save(&secret, access, &dir()?)?
     };
     let mut unused = vec![OWN_ENDPOINT];
-    match user.filter(|_| access != Access::MutualTls) {
+    match user.filter(|_| access != ClientAccess::MutualTls) {
         Some(user) => script += &save_password(&user.name, &user.password(&api).await?, &dir()?)?,
         None => unused.extend([USER_VARIABLE, PASSWORD_VARIABLE]),
     }
     unused.retain(|variable| std::env::var_os(variable).is_some());
     script.extend(unused.into_iter().map(unset));
-    if user.is_none() && access != Access::MutualTls && cluster.status.auth.enabled {
+    if user.is_none() && access != ClientAccess::MutualTls && cluster.status.auth.enabled {
         script += "# This cluster needs a password. Choose a user of spec.auth with --user.\n";
     }
     if is_changing(cluster) {
@@ -75,23 +68,18 @@ pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
     Ok(writeln!(io::stdout(), "{script}{hint}")?)
 }
 
-impl Access {
-    /// Returns what the members serve. While they differ, returns what they will serve.
-    pub(super) fn of(cluster: &RaftCluster) -> Result<Self> {
-        let served = cluster.status.client_access.as_deref();
-        match served.unwrap_or(cluster.client_access()) {
-            "MutualTLS" => Ok(Self::MutualTls),
-            "TLS" => Ok(Self::Tls),
-            "Plaintext" => Ok(Self::Plaintext),
-            other => bail!("unknown clientAccess {other:?}; use the same version as the operator"),
-        }
-    }
+/// Returns what the members serve. While they differ, returns what they will serve.
+pub(super) fn served_access(cluster: &RaftCluster) -> Result<ClientAccess> {
+    let access = (cluster.status.client_access.clone()).unwrap_or_else(|| cluster.client_access());
+    access.known().with_context(|| {
+        format!("unknown clientAccess \"{access}\"; use the same version as the operator")
+    })
 }
 
 /// Operators before 0.3 report no way of access, and their specs name none.
 fn is_changing(cluster: &RaftCluster) -> bool {
     match &cluster.status.client_access {
-        Some(served) => served != cluster.client_access(),
+        Some(served) => *served != cluster.client_access(),
         None => cluster.spec.client_access.is_some() && !cluster.is_stopped(),
     }
 }
@@ -106,15 +94,15 @@ fn plaintext(cluster: &RaftCluster) -> String {
 pub(super) async fn client_secret(
     api: &ClusterApi,
     cluster: &RaftCluster,
-    access: Access,
+    access: ClientAccess,
     name: &str,
 ) -> Result<Secret> {
     if cluster.spec.tls.client_ca.is_some() {
         let remedy = match access {
-            Access::MutualTls => {
+            ClientAccess::MutualTls => {
                 "get a certificate from that CA, and set ETCDCTL_CERT, ETCDCTL_KEY and ETCDCTL_CACERT"
             }
-            Access::Tls | Access::Plaintext => {
+            ClientAccess::Tls | ClientAccess::Plaintext => {
                 "set ETCDCTL_CACERT to the CA of the server's certificate"
             }
         };
@@ -146,7 +134,7 @@ fn default_dir(server_url: &str, cluster: &Metadata, user: Option<&User>) -> Pat
 }
 
 /// Writes the files, and returns the shell commands that set the variables.
-fn save(secret: &Secret, access: Access, dir: &Path) -> Result<String> {
+fn save(secret: &Secret, access: ClientAccess, dir: &Path) -> Result<String> {
     let endpoints = printable(&String::from_utf8_lossy(value(secret, "endpoints")?));
     // The Secret follows the spec, which is ahead of the members before a rollout.
     let endpoints = endpoints.trim().replace("http://", "https://");
@@ -156,7 +144,7 @@ fn save(secret: &Secret, access: Access, dir: &Path) -> Result<String> {
         let is_needed = match key {
             // Without it, the server's certificate is from a CA that the system trusts.
             CA_KEY => content.is_ok(),
-            _ => access == Access::MutualTls,
+            _ => access == ClientAccess::MutualTls,
         };
         if !is_needed {
             exports += &unset(variable);
@@ -182,7 +170,7 @@ fn save_password(user: &str, password: &str, dir: &Path) -> Result<String> {
     Ok(export(USER_VARIABLE, user) + &read)
 }
 
-fn value<'a>(secret: &'a Secret, key: &str) -> Result<&'a [u8]> {
+pub(super) fn value<'a>(secret: &'a Secret, key: &str) -> Result<&'a [u8]> {
     let value = secret.data.as_ref().and_then(|data| data.get(key));
     value.map(|bytes| bytes.0.as_slice()).with_context(|| {
         let name = secret.metadata.name.as_deref().unwrap_or_default();
@@ -209,11 +197,8 @@ fn unset(variable: &str) -> String {
     format!("unset {variable}\n")
 }
 
-fn forwarding_hint(cluster: &RaftCluster, access: Access, kube: &KubeArgs) -> String {
-    let scheme = match access {
-        Access::MutualTls | Access::Tls => "https",
-        Access::Plaintext => "http",
-    };
+fn forwarding_hint(cluster: &RaftCluster, access: ClientAccess, kube: &KubeArgs) -> String {
+    let scheme = access.scheme();
     printable(&format!(
         "# From outside Kubernetes: kubectl port-forward service/{} 2379 -n {}{} & \
          export ETCDCTL_ENDPOINTS={scheme}://127.0.0.1:2379",

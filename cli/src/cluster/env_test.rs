@@ -27,12 +27,12 @@ fn a_hostile_secret_or_name_runs_no_command() {
     let script = plaintext(&cluster)
         + &save(
             &secret(hostile),
-            Access::MutualTls,
+            ClientAccess::MutualTls,
             &dir.path().join("my files"),
         )
         .unwrap()
         + &save_password(hostile, hostile, &dir.path().join("$(echo f)")).unwrap()
-        + &forwarding_hint(&cluster, Access::MutualTls, &KubeArgs::default())
+        + &forwarding_hint(&cluster, ClientAccess::MutualTls, &KubeArgs::default())
         + "\nprintenv ETCDCTL_ENDPOINTS ETCDCTL_USER ETCDCTL_PASSWORD; cat \"$ETCDCTL_KEY\"";
     let ran = Command::new("sh").args(["-c", &script]).output().unwrap();
     assert_eq!(
@@ -45,10 +45,10 @@ fn a_hostile_secret_or_name_runs_no_command() {
 fn without_a_ca_the_system_cas_are_used() {
     let (dir, mut secret) = (tempfile::tempdir().unwrap(), secret("x"));
     secret.data.as_mut().unwrap().remove(CA_KEY);
-    let script = save(&secret, Access::MutualTls, dir.path()).unwrap();
+    let script = save(&secret, ClientAccess::MutualTls, dir.path()).unwrap();
     assert!(script.contains("\nunset ETCDCTL_CACERT\n"), "{script}");
     secret.data.as_mut().unwrap().remove("tls.key");
-    assert!(save(&secret, Access::MutualTls, dir.path()).is_err());
+    assert!(save(&secret, ClientAccess::MutualTls, dir.path()).is_err());
 }
 
 #[test]
@@ -56,10 +56,10 @@ fn files_are_private_and_links_are_not_followed() {
     let root = tempfile::tempdir().unwrap();
     let (dir, elsewhere) = (root.path().join("new"), root.path().join("elsewhere"));
     let key = dir.join("tls.key");
-    save(&secret("old"), Access::MutualTls, &dir).unwrap();
+    save(&secret("old"), ClientAccess::MutualTls, &dir).unwrap();
     fs::rename(&key, &elsewhere).unwrap();
     symlink(&elsewhere, &key).unwrap();
-    save(&secret("new"), Access::MutualTls, &dir).unwrap();
+    save(&secret("new"), ClientAccess::MutualTls, &dir).unwrap();
     assert_eq!(fs::read(&elsewhere).unwrap(), b"old");
     assert_eq!(fs::read(&key).unwrap(), b"new");
     let modes = [dir, key].map(|path| path.metadata().unwrap().permissions().mode() & 0o777);

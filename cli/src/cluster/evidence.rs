@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use k8s_openapi::api::coordination::v1::LeaseSpec;
+use k8s_openapi::api::core::v1::PodCondition;
+use kube::api::ObjectMeta;
 use raftery_console::Overview;
+use raftery_status::names::annotations::WATCHED_NAMESPACES;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::resource::RaftCluster;
 
 /// Selects the pods of the members of all RaftClusters.
 pub(super) const MEMBER_PODS: &str = "raftery.dev/component=node";
 pub(super) const CLUSTER_LABEL: &str = "raftery.dev/cluster";
-/// Annotation of the Lease with the namespaces that the operator watches. Empty means all.
-const WATCHED_NAMESPACES: &str = "raftery.dev/watched-namespaces";
 
 /// An object, or the reason why it could not be read.
 pub(super) type Reading<T> = Result<T, String>;
@@ -32,34 +33,15 @@ pub(super) struct Evidence {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Pod {
-    metadata: Metadata,
+    metadata: ObjectMeta,
     status: PodStatus,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Lease {
-    metadata: Metadata,
+    metadata: ObjectMeta,
     spec: LeaseSpec,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Metadata {
-    name: String,
-    namespace: String,
-    creation_timestamp: Option<Timestamp>,
-    labels: BTreeMap<String, String>,
-    annotations: BTreeMap<String, String>,
-    managed_fields: Vec<ManagedFields>,
-}
-
-/// The API server's record of the fields that a client has written, and of its last write.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct ManagedFields {
-    time: Option<Timestamp>,
-    fields_v1: Value,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -68,30 +50,15 @@ struct PodStatus {
     conditions: Vec<PodCondition>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct PodCondition {
-    #[serde(rename = "type")]
-    kind: String,
-    status: String,
-    last_transition_time: Option<Timestamp>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct LeaseSpec {
-    holder_identity: Option<String>,
-    renew_time: Option<Timestamp>,
-}
-
 impl Pod {
     pub(super) fn name(&self) -> &str {
-        &self.metadata.name
+        self.metadata.name.as_deref().unwrap_or_default()
     }
 
     pub(super) fn belongs_to(&self, cluster: &RaftCluster) -> bool {
-        self.metadata.namespace == cluster.metadata.namespace
-            && self.metadata.labels.get(CLUSTER_LABEL) == Some(&cluster.metadata.name)
+        let labels = self.metadata.labels.as_ref();
+        self.metadata.namespace.as_ref() == Some(&cluster.metadata.namespace)
+            && labels.and_then(|it| it.get(CLUSTER_LABEL)) == Some(&cluster.metadata.name)
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -100,24 +67,26 @@ impl Pod {
 
     /// Returns when the pod last became ready or unready.
     pub(super) fn changed_at(&self) -> Option<Timestamp> {
-        let changed = self
-            .readiness()
-            .and_then(|ready| ready.last_transition_time);
-        changed.or(self.metadata.creation_timestamp)
+        let ready = self.readiness();
+        let changed = ready.and_then(|it| it.last_transition_time.as_ref());
+        Some(changed.or(self.metadata.creation_timestamp.as_ref())?.0)
     }
 
     fn readiness(&self) -> Option<&PodCondition> {
-        self.status.conditions.iter().find(|c| c.kind == "Ready")
+        self.status.conditions.iter().find(|c| c.type_ == "Ready")
     }
 }
 
 impl Lease {
     /// Prefers the API server's record, because `renewTime` comes from the operator's clock.
     pub(super) fn renewed_at(&self) -> Option<Timestamp> {
-        let writes = self.metadata.managed_fields.iter();
-        let renewals = writes.filter(|write| !write.fields_v1["f:spec"]["f:renewTime"].is_null());
-        let recorded = renewals.filter_map(|write| write.time).max();
-        recorded.or(self.spec.renew_time)
+        let writes = self.metadata.managed_fields.iter().flatten();
+        let renewals = writes.filter_map(|write| {
+            write.fields_v1.as_ref()?.0.pointer("/f:spec/f:renewTime")?;
+            Some(write.time.as_ref()?.0)
+        });
+        let claimed = self.spec.renew_time.as_ref().map(|it| it.0);
+        renewals.max().or(claimed)
     }
 
     /// Returns whether the last holder has ended in good order.
@@ -129,7 +98,8 @@ impl Lease {
     }
 
     pub(super) fn covers(&self, namespace: &str) -> bool {
-        let list = self.metadata.annotations.get(WATCHED_NAMESPACES);
+        let annotations = self.metadata.annotations.as_ref();
+        let list = annotations.and_then(|it| it.get(WATCHED_NAMESPACES));
         list.is_none_or(|list| {
             list.split(',').all(str::is_empty) || list.split(',').any(|name| name == namespace)
         })

@@ -15,12 +15,12 @@ const ROLE: Column<MemberRow> = ("ROLE", |m| Some(m.role.to_owned()));
 const STATE: Column<MemberRow> = ("STATE", |m| Some(m.state.title.clone()));
 const SCORE: Column<MemberRow> = ("SCORE", |m| Some(m.score?.to_string()));
 const SLOWNESS: Column<MemberRow> = ("SLOWNESS", |m| Some(m.fast_score?.to_string()));
-const FREE: Column<MemberRow> = ("FREE", |m| Some(format_bytes(m.disk?.0.cast_signed())));
+const FREE: Column<MemberRow> = ("FREE", |m| Some(format_bytes(m.disk?.0)));
 const VERDICT: Column<MemberRow> = ("LAST VERDICT", last_verdict);
 const VERSION: Column<MemberRow> = ("VERSION", |m| m.version.clone());
 const ADDRESS: Column<MemberRow> = ("ADDRESS", |m| m.address.clone());
 const FIGURES: [Column<MemberRow>; 7] = [
-    ("MEMBER", |m| Some(m.name.clone())),
+    MEMBER,
     ("FSYNC P99", |m| {
         m.vitals?.sync_p99_micros.map(format_percentile)
     }),
@@ -37,19 +37,11 @@ const FIGURES: [Column<MemberRow>; 7] = [
     ("ERRORS", |m| {
         Some(format!("{:.1}%", m.vitals?.error_percent()?))
     }),
-    ("MEMORY", |m| {
-        Some(format_bytes(m.vitals?.memory_bytes?.cast_signed()))
-    }),
+    ("MEMORY", |m| Some(format_bytes(m.vitals?.memory_bytes?))),
     ("CONNECTIONS", |m| Some(m.vitals?.connections.to_string())),
 ];
 
-/// `edit` gets each text that may repeat an error.
-pub(crate) fn status_with(overview: &Overview, edit: impl Fn(&str) -> String, screen: &mut Screen) {
-    summary(overview, &edit, screen);
-    details(overview, edit, screen);
-}
-
-/// Shows the lines about the whole cluster.
+/// Shows the lines about the whole cluster. `edit` gets each text that may repeat an error.
 pub(crate) fn summary(overview: &Overview, edit: impl Fn(&str) -> String, screen: &mut Screen) {
     let writes = &overview.writes;
     screen.paragraph("Cluster: ", &overview.title);
@@ -58,8 +50,7 @@ pub(crate) fn summary(overview: &Overview, edit: impl Fn(&str) -> String, screen
         &format!("{}. {}", writes.title, edit(&writes.text)),
     );
     if let Some(storage) = &overview.storage {
-        let [data, quota] =
-            [storage.total_bytes, storage.quota_bytes].map(|it| format_bytes(it.cast_signed()));
+        let [data, quota] = [storage.total_bytes, storage.quota_bytes].map(format_bytes);
         let keys = output::count(storage.keys, "key");
         let text = format!(
             "{data} of data, {quota} quota, {keys}, revision {}",

@@ -37,12 +37,12 @@ const RESULTS: [(&str, &[State]); 5] = [
     ("skipped", &[State::Excused, State::Unfit]),
 ];
 
-pub(crate) async fn run(change: Change<'_>, args: &FleetArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(change: Change<'_>, args: &FleetArgs) -> Result<()> {
     let api = ClusterApi::connect(&args.target.kube, args.all_namespaces)?;
     let (found, evidence) = read(&api, args).await?;
     let mut run = Run::new(change, args, &select(&found, args)?);
     run.observe(&found.clusters, &evidence, Duration::ZERO);
-    let mut screen = Screen::new(program, &args.target.kube);
+    let mut screen = Screen::new(&args.target.kube);
     if let Some(warning) = change.warning() {
         note(&warning);
     }

@@ -6,7 +6,9 @@ use raftery_console::Overview;
 use serde::Serialize;
 
 use super::evidence::{Evidence, Lease, Pod};
+use super::namespace::list;
 use super::resource::RaftCluster;
+use crate::output::format_seconds;
 
 /// How long the operator may be silent or behind. It renews its Lease every 2 s. After a crash,
 /// another replica takes over within 19 s.
@@ -128,15 +130,7 @@ impl<'a> Freshness<'a> {
         }
         let names = |is_ready| {
             let matching = pods.iter().filter(|pod| pod.is_ready() == is_ready);
-            let names = matching
-                .map(|pod| pod.name())
-                .collect::<Vec<_>>()
-                .join(", ");
-            if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names
-            }
+            list(matching.map(|pod| pod.name()))
         };
         Some(format!(
             "Ready: {}. Not ready: {}.",
@@ -231,7 +225,8 @@ impl<'a> Freshness<'a> {
     fn find(&mut self, cause: Cause, since: Option<Timestamp>, what: &str) {
         let message = match since {
             Some(since) => {
-                let age = format_age(self.now.duration_since(since));
+                let seconds = self.now.duration_since(since).as_secs();
+                let age = format_seconds(seconds.try_into().unwrap_or(0));
                 format!("{what} since {since:.0} ({age} ago).")
             }
             None => format!("{what}."),
@@ -246,14 +241,5 @@ impl<'a> Freshness<'a> {
     fn skip(&mut self, what: &str) {
         let note = format!("The status may be stale. It was not compared with {what}.");
         self.unchecked.push(note);
-    }
-}
-
-fn format_age(age: SignedDuration) -> String {
-    match age.as_secs() {
-        seconds @ ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", age.as_mins()),
-        7_200..172_800 => format!("{} h", age.as_hours()),
-        _ => format!("{} days", age.as_hours() / 24),
     }
 }

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use super::resource::{Member, RaftCluster};
+use crate::args::MemberArgs;
 
 /// The RaftClusters of one namespace or, with -A, of all.
 pub(super) struct Namespace {
@@ -39,18 +40,24 @@ impl Namespace {
     }
 
     /// Returns the member with this pod name or ID, and its cluster.
-    pub(super) fn member(&self, name_or_id: &str) -> Result<(&RaftCluster, &Member)> {
+    pub(super) fn member(&self, args: &MemberArgs) -> Result<(&RaftCluster, &Member)> {
         self.check_not_empty()?;
-        let found: Vec<_> = self
-            .members()
+        let (name_or_id, named) = (args.member.as_str(), args.cluster.as_deref());
+        let place = match named {
+            Some(_) => self.cluster(named)?.to_string(),
+            None => format!("namespace {}", self.name),
+        };
+        let all = self.members(named);
+        let found: Vec<_> = all
+            .iter()
+            .copied()
             .filter(|(_, member)| member.name == name_or_id || member.has_id(name_or_id))
             .collect();
         match found[..] {
             [only] => Ok(only),
             [] => bail!(
-                "no member in namespace {} has the pod name or ID {name_or_id:?}; known members: {}",
-                self.name,
-                list(self.members().map(|(_, member)| &member.name))
+                "no member in {place} has the pod name or ID {name_or_id:?}; known members: {}",
+                list(all.iter().map(|(_, member)| &member.name))
             ),
             _ => bail!(
                 "{name_or_id:?} is ambiguous; name one of: {}",
@@ -60,12 +67,11 @@ impl Namespace {
     }
 
     /// Leaves out pods that have not joined yet.
-    fn members(&self) -> impl Iterator<Item = (&RaftCluster, &Member)> {
-        let all = self.clusters.iter().flat_map(|cluster| {
-            let members = cluster.status.members.iter();
-            members.map(move |member| (cluster, member))
-        });
-        all.filter(|(_, member)| !member.id.is_empty())
+    fn members(&self, cluster: Option<&str>) -> Vec<(&RaftCluster, &Member)> {
+        let clusters = self.clusters.iter();
+        let named = clusters.filter(|it| cluster.is_none_or(|name| it.metadata.name == name));
+        let all = named.flat_map(|it| it.status.members.iter().map(move |member| (it, member)));
+        all.filter(|(_, member)| !member.id.is_empty()).collect()
     }
 
     fn check_not_empty(&self) -> Result<()> {
@@ -79,7 +85,7 @@ impl Namespace {
     }
 }
 
-fn list(items: impl Iterator<Item = impl ToString>) -> String {
+pub(super) fn list(items: impl Iterator<Item = impl ToString>) -> String {
     let items = items.map(|item| item.to_string());
     let joined = items.reduce(|all, item| all + ", " + &item);
     joined.unwrap_or_else(|| "none".to_owned())

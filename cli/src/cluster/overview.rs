@@ -1,5 +1,7 @@
 //! `raftery status -A`: one line for each RaftCluster, and the next step for those that need one.
 
+use raftery_status::names::conditions::{BACKUP_CURRENT, LEDGER_EXPORTED, READY, STALLED};
+
 use super::advice::{NOTHING_TO_DO, next_action, worst_condition};
 use super::freshness::Freshness;
 use super::resource::RaftCluster;
@@ -64,10 +66,10 @@ fn row(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Vec<String> {
     } else {
         (status.ready_replicas.to_string(), state(cluster))
     };
-    let mut alarms = Vec::from_iter(status.alarms.iter().map(|alarm| alarm.kind.as_str()));
+    let mut alarms = Vec::from_iter(status.alarms.iter().map(|alarm| alarm.type_.to_string()));
     alarms.sort_unstable();
     alarms.dedup();
-    let data = status.storage.data_bytes.zip(status.storage.quota_bytes);
+    let data = (status.storage.as_ref()).map(|it| (it.data_bytes, it.quota_bytes));
     let data = data.map(|(data, quota)| format!("{}/{}", format_bytes(data), format_bytes(quota)));
     vec![
         cluster.metadata.namespace.clone(),
@@ -78,14 +80,13 @@ fn row(cluster: &RaftCluster, freshness: &Freshness<'_>) -> Vec<String> {
         data.unwrap_or_default(),
         status.version.clone().unwrap_or_default(),
         freshness.label(),
-        reason("BackupCurrent", cluster, freshness).to_owned(),
-        reason("LedgerExported", cluster, freshness).to_owned(),
+        reason(BACKUP_CURRENT, cluster, freshness).to_owned(),
+        reason(LEDGER_EXPORTED, cluster, freshness).to_owned(),
     ]
 }
 
 fn reason<'a>(kind: &str, cluster: &'a RaftCluster, freshness: &Freshness<'_>) -> &'a str {
-    let mut conditions = cluster.status.conditions.iter();
-    match conditions.find(|it| it.kind == kind) {
+    match cluster.find_condition(|it| it.kind == kind) {
         Some(_) if freshness.is_stale() => "Unknown",
         Some(condition) => &condition.reason,
         None => "",
@@ -93,10 +94,10 @@ fn reason<'a>(kind: &str, cluster: &'a RaftCluster, freshness: &Freshness<'_>) -
 }
 
 fn state(cluster: &RaftCluster) -> &str {
-    let stalled = cluster.condition("Stalled", "True");
-    match stalled.or(cluster.condition("Ready", "False")) {
+    let stalled = cluster.condition(STALLED, "True");
+    match stalled.or(cluster.condition(READY, "False")) {
         Some(condition) => &condition.reason,
-        None if cluster.condition("Ready", "True").is_some() => "Ready",
+        None if cluster.condition(READY, "True").is_some() => "Ready",
         None => "Unknown",
     }
 }

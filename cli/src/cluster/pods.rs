@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_client::{CLIENT_PORT, Endpoint, Purpose};
+use raftery_status::MemberRole;
+use raftery_status::names::conditions::{READY, STALLED, WRITABLE};
 use raftery_tls::HandshakeError;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -49,11 +51,10 @@ impl Pods {
         kube: &KubeArgs,
         files: &NodeArgs,
         purpose: Purpose,
-        program: &'static str,
         progress: &Progress,
     ) -> Result<Self> {
         let api = ClusterApi::connect(kube, false)?;
-        let screen = Screen::new(program, kube);
+        let screen = Screen::new(kube);
         let adapt = |error: anyhow::Error| anyhow!(screen.adapt_commands(&format!("{error:#}")));
         let cluster = match name.filter(|_| purpose == Purpose::Import) {
             Some(name) => await_founding(&api, name, progress).await.map_err(adapt)?,
@@ -148,15 +149,15 @@ pub(super) async fn reach<T>(
 ) -> Result<T> {
     let Credentials { tls, hosts } = credentials;
     let scheme = if tls.is_some() { "https" } else { "http" };
+    let query = format!("ports={CLIENT_PORT}");
+    let remedy = "run `kubectl port-forward`, and use --endpoint in place of the name";
     let mut first_error = None;
     for host in hosts {
         let endpoint = Endpoint {
             url: format!("{scheme}://{host}:{CLIENT_PORT}").parse()?,
             tls: tls.clone(),
         };
-        let socket = api
-            .port_forward(pod, CLIENT_PORT, forward::PROTOCOL)
-            .await?;
+        let socket = api.open_socket(pod, "portforward", &query, remedy).await?;
         let (stream, task) = forward::open(socket).await?;
         let error = match open(stream, &endpoint).await {
             Ok(connection) => return Ok(connection),
@@ -202,8 +203,8 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
     if cluster.status.import.is_some() || cluster.is_stopped() {
         return Ok(true);
     }
-    let has_served = cluster.condition("Writable", "True").is_some()
-        || cluster.condition("Ready", "True").is_some();
+    let has_served =
+        cluster.condition(WRITABLE, "True").is_some() || cluster.condition(READY, "True").is_some();
     ensure!(
         cluster.spec.bootstrap.manual.is_some() && !has_served,
         "{cluster} does not wait for an import. Create a new RaftCluster with \
@@ -214,7 +215,7 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
         "no operator is managing {cluster}. {}",
         freshness.remedy()
     );
-    if let Some(stalled) = cluster.condition("Stalled", "True") {
+    if let Some(stalled) = cluster.condition(STALLED, "True") {
         bail!("{cluster} has not started: {}", stalled.message);
     }
     Ok(false)
@@ -250,7 +251,7 @@ pub(super) fn candidates(cluster: &RaftCluster) -> Result<Vec<String>> {
         // A learner may not have received the data yet.
         let mut voters = Vec::from_iter(cluster.status.members.iter().filter(|m| m.is_voter()));
         voters.sort_by_key(|m| {
-            let is_leader = m.role.as_deref() == Some("Leader");
+            let is_leader = m.role == MemberRole::Leader;
             (
                 !m.ready,
                 m.problem.is_some(),

@@ -47,7 +47,6 @@ impl Records {
         name: Option<&str>,
         kube: &KubeArgs,
         since: Duration,
-        program: &'static str,
         progress: &Progress,
     ) -> Result<Self> {
         let api = ClusterApi::connect(kube, false)?;
@@ -56,7 +55,7 @@ impl Records {
         let status = document(
             cluster,
             &Freshness::new(cluster, &evidence),
-            &Screen::new(program, kube),
+            &Screen::new(kube),
         );
         let name = &cluster.metadata.name;
         progress.wait("Reading Events and logs");

@@ -4,18 +4,19 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use raftery_status::names::annotations::RECOVER;
 use tokio::time::{Instant, sleep};
 
 use super::api::ClusterApi;
 use super::backup;
-use super::consent::confirm;
 use super::freshness::Freshness;
 use super::look::look_at;
 use super::recovery::{Choice, Stage, stage};
-use super::resource::{RECOVER, RaftCluster};
+use super::resource::RaftCluster;
 use super::screen::Screen;
 use crate::args::RecoverArgs;
 use crate::progress::Progress;
+use crate::prompt;
 
 /// How often the request is tried if the RaftCluster changes between reading and writing it.
 const ATTEMPTS_MAX: usize = 30;
@@ -25,8 +26,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) async fn run(args: &RecoverArgs, program: &'static str) -> Result<()> {
-    let screen = || Screen::new(program, &args.kube);
+pub(crate) async fn run(args: &RecoverArgs) -> Result<()> {
+    let screen = || Screen::new(&args.kube);
     let result = recover(args, screen).await;
     // As text, even a closed pipe is a failure: the cluster has not recovered.
     let summary = result.map_err(|error| {
@@ -54,20 +55,22 @@ async fn recover(args: &RecoverArgs, screen: impl Fn() -> Screen) -> Result<Stri
     choice.explain(&freshness, &mut explanation);
     writeln!(io::stdout(), "{}", explanation.text())?;
     if !args.yes {
-        confirm(
-            &args.cluster,
-            &format!("continue with {}", choice.survivor.pod),
-        )
-        .await?;
+        let action = format!("continue with {}", choice.survivor.pod);
+        prompt::accept_loss(&args.cluster, &action).await?;
     }
     request(&api, args, &choice).await?;
     let recovered = Progress::during(async |progress| {
         progress.note("Requested the recovery. It continues if you interrupt this command.");
         follow(&api, &cluster, &choice, &screen(), progress).await
     });
-    let status = recovered.await?.kubectl("raftery status", &[]);
+    let recovered = recovered.await?;
+    let status = recovered.kubectl("raftery status", &[]);
+    let limit = match recovered.condition("Writable", "True") {
+        Some(_) => "",
+        None => ", but an alarm blocks writes",
+    };
     Ok(format!(
-        "{cluster} serves clients again, from the data of {}. The operator now adds the other \
+        "{cluster} serves clients again, from the data of {}{limit}. The operator now adds the other \
          members; follow that with {status}.",
         choice.survivor
     ))
@@ -117,7 +120,7 @@ async fn follow(
         match api.list().await {
             Ok((namespace, _)) => {
                 let now = namespace.into_cluster(&cluster.metadata.name)?;
-                match stage(&now, &choice.value(), choice.lineage())? {
+                match stage(&now, &choice.value(), choice.lineage)? {
                     Stage::Requested => progress.wait("Waiting for the survivor to continue"),
                     Stage::Handled => {
                         ensure!(

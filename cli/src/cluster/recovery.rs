@@ -2,12 +2,14 @@
 //! how far it is.
 
 use anyhow::{Context, Result, bail, ensure};
+use raftery_status::names::annotations::RECOVER;
+use raftery_status::names::conditions::{QUORUM_HEALTHY, WRITABLE};
+use raftery_status::{RecoveryStatus, SurvivorStatus, is_same_hex};
 
 use super::backup;
 use super::freshness::Freshness;
-use super::origin::{Recovery, Survivor};
 use super::report::show_survivors;
-use super::resource::{RECOVER, RaftCluster, is_same_hex};
+use super::resource::RaftCluster;
 use super::screen::Screen;
 
 const REVISION_RISES: &str = "The revision rises by 1,000,000,000 and all history is compacted, so watchers must list again.";
@@ -15,10 +17,10 @@ const REVISION_RISES: &str = "The revision rises by 1,000,000,000 and all histor
 /// A recovery that the status allows.
 pub(super) struct Choice<'a> {
     cluster: &'a RaftCluster,
-    lineage: &'a str,
+    pub(super) lineage: &'a str,
     /// `None` if a quarantined member replaces a majority that still has a quorum.
-    recovery: Option<&'a Recovery>,
-    pub(super) survivor: Survivor,
+    recovery: Option<&'a RecoveryStatus>,
+    pub(super) survivor: SurvivorStatus,
 }
 
 /// How far the operator is with a request.
@@ -51,7 +53,7 @@ impl<'a> Choice<'a> {
             "it is stopped; start it with {}",
             cluster.start_command()
         );
-        let choice = match cluster.condition("QuorumHealthy", "True") {
+        let choice = match cluster.condition(QUORUM_HEALTHY, "True") {
             Some(_) => Self::despite_quorum(cluster, member)?,
             None => Self::among_survivors(cluster, member)?,
         };
@@ -84,10 +86,10 @@ impl<'a> Choice<'a> {
             cluster,
             lineage,
             recovery: None,
-            survivor: Survivor {
+            survivor: SurvivorStatus {
                 id: chosen.id.clone(),
                 pod: chosen.name.clone(),
-                ..Survivor::default()
+                ..SurvivorStatus::default()
             },
         })
     }
@@ -117,10 +119,6 @@ impl<'a> Choice<'a> {
             recovery: Some(recovery),
             survivor: survivor.clone(),
         })
-    }
-
-    pub(super) fn lineage(&self) -> &str {
-        self.lineage
     }
 
     /// Returns the value of the annotation.
@@ -172,7 +170,7 @@ impl<'a> Choice<'a> {
 
     fn explain_lost_quorum(
         &self,
-        recovery: &Recovery,
+        recovery: &RecoveryStatus,
         freshness: &Freshness<'_>,
         screen: &mut Screen,
     ) {
@@ -223,7 +221,7 @@ impl<'a> Choice<'a> {
             screen.paragraph("Warning: ", &warning);
         }
         // The logs of different histories cannot be compared.
-        let is_comparable = |it: &Survivor| cluster.quarantined(&it.id).is_none();
+        let is_comparable = |it: &SurvivorStatus| cluster.quarantined(&it.id).is_none();
         let mut others =
             (recovery.survivors.iter()).filter(|it| is_comparable(it) && is_comparable(survivor));
         if let Some(newer) = others.find(|other| other.last_entry() > survivor.last_entry()) {
@@ -259,14 +257,14 @@ impl<'a> Choice<'a> {
 
 /// Fails if the request `value`, which ends `lineage`, will not be carried out.
 pub(super) fn stage(cluster: &RaftCluster, value: &str, lineage: &str) -> Result<Stage> {
-    let has_quorum = cluster.condition("QuorumHealthy", "True").is_some();
+    let has_quorum = cluster.condition(QUORUM_HEALTHY, "True").is_some();
     let status = &cluster.status;
     if status
         .lineage
         .as_ref()
         .is_some_and(|now| !is_same_hex(now, lineage))
     {
-        let is_writable = cluster.condition("Writable", "True").is_some();
+        let is_writable = cluster.condition(WRITABLE, "True").is_some();
         // With an alarm, the cluster serves clients but refuses writes.
         let serves = is_writable || (has_quorum && !status.alarms.is_empty());
         return Ok(if serves {

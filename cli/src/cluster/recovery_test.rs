@@ -31,7 +31,7 @@ fn parse(cluster: &Value) -> RaftCluster {
 fn recover(cluster: &Value, evidence: &Evidence, member: Option<&str>) -> String {
     let cluster = parse(cluster);
     let freshness = Freshness::new(&cluster, evidence);
-    let mut screen = Screen::new("raftery", &KubeArgs::default());
+    let mut screen = Screen::new(&KubeArgs::default());
     match Choice::new(&cluster, &freshness, member) {
         Ok(choice) => {
             choice.explain(&freshness, &mut screen);
@@ -107,7 +107,7 @@ fn the_backup_is_offered_beside_the_survivors_and_without_them() {
     assert_says("status", &[&cluster], line);
 
     let last_resort = |cluster: &Value| {
-        let mut screen = Screen::new("raftery", &KubeArgs::default());
+        let mut screen = Screen::new(&KubeArgs::default());
         show_last_resort(&parse(cluster), &mut screen).then(|| screen.text())
     };
     cluster["status"]["recovery"] = Value::Null;

@@ -1,11 +1,18 @@
 //! `raftery status`, `plan` and `members`.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftery_status::names::conditions::STALLED;
+use raftery_status::{
+    AlarmStatus, AlarmType, ClientAccess, ImportPhase, ImportStatus, RecoveryStatus, RolloutPhase,
+    RolloutStatus, StorageStatus, SurvivorStatus,
+};
+
 use super::advice::next_action;
 use super::backup;
 use super::findings;
 use super::freshness::Freshness;
-use super::origin::{Import, Recovery, Survivor};
-use super::resource::{Alarm, Condition, Member, RaftCluster, Rollout, Status, Storage};
+use super::origin::{describe_progress, describe_restore};
+use super::resource::{Condition, Member, RaftCluster, Status};
 use super::screen::{self, Screen};
 use crate::output::format_bytes;
 
@@ -13,8 +20,8 @@ type Column = screen::Column<Member>;
 
 const POD: Column = ("POD", |m| Some(m.name.clone()));
 const ID: Column = ("ID", |m| Some(m.id.clone()));
-const ROLE: Column = ("ROLE", |m| m.role.clone());
-const PHASE: Column = ("PHASE", |m| m.phase.clone());
+const ROLE: Column = ("ROLE", |m| Some(m.role.to_string()));
+const PHASE: Column = ("PHASE", |m| Some(m.phase.to_string()));
 const READY: Column = ("READY", |m| Some(if m.ready { "yes" } else { "no" }.into()));
 const SCORE: Column = ("SCORE", |m| Some(m.score?.to_string()));
 const SLOWNESS: Column = ("SLOWNESS", |m| Some(m.fast_score?.to_string()));
@@ -84,7 +91,7 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
 
 pub(super) fn plan(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &mut Screen) {
     show_freshness(freshness, screen);
-    if let Some(stalled) = cluster.condition("Stalled", "True") {
+    if let Some(stalled) = cluster.condition(STALLED, "True") {
         let next = next_action(cluster, freshness);
         screen.paragraph(
             "Stalled: ",
@@ -120,11 +127,15 @@ pub(super) fn show_freshness(freshness: &Freshness<'_>, screen: &mut Screen) {
 }
 
 /// TERM and INDEX are those of the last entry, which decide whose data is the newest.
-pub(super) fn show_survivors(cluster: &RaftCluster, recovery: &Recovery, screen: &mut Screen) {
-    let is_quarantined = |survivor: &Survivor| cluster.quarantined(&survivor.id).is_some();
+pub(super) fn show_survivors(
+    cluster: &RaftCluster,
+    recovery: &RecoveryStatus,
+    screen: &mut Screen,
+) {
+    let is_quarantined = |survivor: &SurvivorStatus| cluster.quarantined(&survivor.id).is_some();
     let comparable = recovery.survivors.iter().filter(|it| !is_quarantined(it));
-    let newest = comparable.map(Survivor::last_entry).max();
-    let row = |survivor: &Survivor| {
+    let newest = comparable.map(SurvivorStatus::last_entry).max();
+    let row = |survivor: &SurvivorStatus| {
         let is_newest = Some(survivor.last_entry()) == newest;
         let mut cells = vec![survivor.pod.clone(), survivor.id.clone()];
         cells.extend([survivor.term, survivor.index, survivor.revision].map(|n| n.to_string()));
@@ -178,7 +189,7 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     for alarm in &cluster.status.alarms {
         screen.paragraph("Alarm:   ", &describe_alarm(alarm));
     }
-    if let Some(storage) = describe_storage(&cluster.status.storage) {
+    if let Some(storage) = cluster.status.storage.as_ref().map(describe_storage) {
         let growth = cluster
             .max_size()
             .map(|it| format!(", volumes grow up to {it}"));
@@ -196,10 +207,10 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     if let Some(restore) = &cluster.status.restore {
         screen.paragraph(
             "Restore: ",
-            &format!("{}: {}", restore.phase, restore.describe()),
+            &format!("{}: {}", restore.phase, describe_restore(restore)),
         );
         if let Some(progress) = &restore.progress {
-            screen.paragraph("         ", &progress.to_string());
+            screen.paragraph("         ", &describe_progress(progress));
         }
     }
     if let Some(rollout) = &cluster.status.rollout {
@@ -217,28 +228,34 @@ fn show_service(cluster: &RaftCluster, screen: &mut Screen) {
     }
 }
 
-fn describe_rollout(Rollout { phase, waiting_for }: &Rollout) -> String {
-    let state = match phase.as_str() {
-        "Waiting" if waiting_for.is_empty() => "waits for a slot".to_owned(),
-        "Waiting" => format!("waits behind {} for a slot", waiting_for.join(", ")),
-        "Failed" => "has failed, and until you correct or undo it, keeps its slot".to_owned(),
+fn describe_rollout(RolloutStatus { phase, waiting_for }: &RolloutStatus) -> String {
+    let state = match phase.known() {
+        Some(RolloutPhase::Waiting) if waiting_for.is_empty() => "waits for a slot".to_owned(),
+        Some(RolloutPhase::Waiting) => {
+            format!("waits behind {} for a slot", waiting_for.join(", "))
+        }
+        Some(RolloutPhase::Failed) => {
+            "has failed, and until you correct or undo it, keeps its slot".to_owned()
+        }
         _ => "has a slot".to_owned(),
     };
     format!("{state} within the operator's limit (maxConcurrentRollouts)")
 }
 
-fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
+fn describe_import(cluster: &RaftCluster, import: &ImportStatus) -> String {
     let source = format!("a snapshot at revision {}", import.revision);
-    match import.phase.as_str() {
-        "Waiting" if cluster.is_restoring() => "waiting for the restore in place".to_owned(),
-        "Waiting" if cluster.restores_backup() => {
+    match import.phase.known() {
+        Some(ImportPhase::Waiting) if cluster.is_restoring() => {
+            "waiting for the restore in place".to_owned()
+        }
+        Some(ImportPhase::Waiting) if cluster.restores_backup() => {
             "waiting for the restore of spec.bootstrap.backup".to_owned()
         }
-        "Waiting" => format!(
+        Some(ImportPhase::Waiting) => format!(
             "waiting for {}",
             cluster.kubectl("raftery import", &["FILE"])
         ),
-        "Finished" => format!("finished, from {source}"),
+        Some(ImportPhase::Finished) => format!("finished, from {source}"),
         _ => format!(
             "{}%, {} of {}, of {source}",
             import.done_bytes.saturating_mul(100) / import.total_bytes.max(1),
@@ -248,25 +265,25 @@ fn describe_import(cluster: &RaftCluster, import: &Import) -> String {
     }
 }
 
-fn describe_alarm(Alarm { kind, member }: &Alarm) -> String {
+fn describe_alarm(AlarmStatus { type_, member }: &AlarmStatus) -> String {
     let place = member.as_ref().map(|name| format!(" on {name}"));
-    let meaning = match kind.as_str() {
-        "NOSPACE" => ": puts are refused for lack of space",
-        "CORRUPT" => ": the members' data differs, so writes are refused",
-        _ => "",
+    let meaning = match type_.known() {
+        Some(AlarmType::Nospace) => ": puts are refused for lack of space",
+        Some(AlarmType::Corrupt) => ": the members' data differs, so writes are refused",
+        None => "",
     };
-    format!("{kind}{}{meaning}", place.unwrap_or_default())
+    format!("{type_}{}{meaning}", place.unwrap_or_default())
 }
 
-fn describe_storage(storage: &Storage) -> Option<String> {
+fn describe_storage(storage: &StorageStatus) -> String {
     let parts = [
-        (storage.data_bytes, "of data"),
-        (storage.quota_bytes, "quota"),
+        (Some(storage.data_bytes), "of data"),
+        (Some(storage.quota_bytes).filter(|it| *it > 0), "quota"),
         (storage.disk_free_bytes, "free on the fullest disk"),
     ];
     let known = parts.into_iter();
     let known = known.filter_map(|(bytes, what)| Some(format!("{} {what}", format_bytes(bytes?))));
-    known.reduce(|all, part| all + ", " + &part)
+    Vec::from_iter(known).join(", ")
 }
 
 fn describe_access(cluster: &RaftCluster) -> Option<String> {
@@ -277,14 +294,14 @@ fn describe_access(cluster: &RaftCluster) -> Option<String> {
             "the spec asks for {wanted}, but not all members serve that"
         ));
     };
-    let meaning = match served.as_str() {
-        "MutualTLS" => " (encrypted; clients need a certificate)",
-        "TLS" => " (encrypted; clients need no certificate)",
-        "Plaintext" => " (not encrypted; clients need no certificate)",
-        _ => "",
+    let meaning = match served.known() {
+        Some(ClientAccess::MutualTls) => " (encrypted; clients need a certificate)",
+        Some(ClientAccess::Tls) => " (encrypted; clients need no certificate)",
+        Some(ClientAccess::Plaintext) => " (not encrypted; clients need no certificate)",
+        None => "",
     };
     Some(match cluster.client_access() {
-        wanted if wanted == served => format!("{served}{meaning}"),
+        wanted if wanted == *served => format!("{served}{meaning}"),
         wanted => format!("{served}{meaning}, changing to {wanted}"),
     })
 }
@@ -305,7 +322,7 @@ fn show_problems(members: &[Member], screen: &mut Screen) {
             let text = format!("{} sheds clients: {}", member.name, shedding.message);
             screen.paragraph("Problem: ", &text);
         }
-        if let Some(since) = &member.slow_since {
+        if let Some(Time(since)) = &member.slow_since {
             screen.paragraph(
                 "Problem: ",
                 &format!("{} has been slow since {since}", member.name),

@@ -2,27 +2,26 @@
 //! happen.
 
 use anyhow::{Result, bail, ensure};
+use raftery_status::MemberRole;
+use raftery_status::names::annotations::{REPLACE, RESTART, ROTATE_CA, TRANSFER};
+use raftery_status::names::conditions::QUORUM_HEALTHY;
 
 use super::evidence::Evidence;
 use super::freshness::Freshness;
 use super::report::show_freshness;
-use super::resource::{Member, REPLACE, RESTART, ROTATE_CA, RaftCluster, TRANSFER};
+use super::resource::{Member, RaftCluster};
 use super::screen::Screen;
 
-/// An annotation that asks the operator to do something.
-pub(super) struct Request<'a> {
-    pub(super) cluster: &'a RaftCluster,
-    pub(super) key: &'static str,
-    pub(super) value: String,
-}
+/// The key and the value of an annotation that asks the operator to do something.
+pub(super) type Request = (&'static str, String);
 
-pub(super) fn replace<'a>(
-    cluster: &'a RaftCluster,
+pub(super) fn replace(
+    cluster: &RaftCluster,
     member: &Member,
     force: bool,
     evidence: &Evidence,
     screen: &mut Screen,
-) -> Result<Request<'a>> {
+) -> Result<Request> {
     if let Some(other) = cluster
         .pending_replacement()
         .filter(|other| other.id != member.id)
@@ -50,18 +49,10 @@ pub(super) fn replace<'a>(
         screen.paragraph("Warning: ", warning);
     }
     explain_cancel(cluster, REPLACE, "the member is removed", screen);
-    Ok(Request {
-        cluster,
-        key: REPLACE,
-        value: member.id.clone(),
-    })
+    Ok((REPLACE, member.id.clone()))
 }
 
-pub(super) fn restart<'a>(
-    cluster: &'a RaftCluster,
-    evidence: &Evidence,
-    screen: &mut Screen,
-) -> Request<'a> {
+pub(super) fn restart(cluster: &RaftCluster, evidence: &Evidence, screen: &mut Screen) -> Request {
     let mut summary = format!(
         "Requested a restart of {}. The operator will restart the pods one at a time. The members \
          keep their disks.",
@@ -75,40 +66,35 @@ pub(super) fn restart<'a>(
     if !cluster.spec.paused {
         screen.paragraph("Pause:   ", &cluster.pause_command(true));
     }
-    Request {
-        cluster,
-        key: RESTART,
-        value: request_time(evidence),
-    }
+    (RESTART, request_time(evidence))
 }
 
-pub(super) fn transfer<'a>(
-    cluster: &'a RaftCluster,
+pub(super) fn transfer(
+    cluster: &RaftCluster,
     member: &Member,
     evidence: &Evidence,
     screen: &mut Screen,
-) -> Result<Request<'a>> {
-    let outcome = match member.role.as_deref() {
-        Some("Learner") => bail!("{member} is a learner and cannot lead; wait until it is a voter"),
+) -> Result<Request> {
+    let outcome = match member.role.known() {
+        Some(MemberRole::Learner) => {
+            bail!("{member} is a learner and cannot lead; wait until it is a voter")
+        }
         // The status may be outdated, so the operator decides.
-        Some("Leader") => "According to the status, it leads already.",
+        Some(MemberRole::Leader) => "According to the status, it leads already.",
         _ => "The operator tries once, and declines with an event if the member is not ready.",
     };
     let summary = format!("Requested the transfer of leadership to {member}. {outcome}");
     explain(cluster, &summary, evidence, screen);
     explain_cancel(cluster, TRANSFER, "the operator acts", screen);
-    Ok(Request {
-        cluster,
-        key: TRANSFER,
-        value: format!("{}@{}", member.id, request_time(evidence)),
-    })
+    let value = format!("{}@{}", member.id, request_time(evidence));
+    Ok((TRANSFER, value))
 }
 
-pub(super) fn rotate_ca<'a>(
-    cluster: &'a RaftCluster,
+pub(super) fn rotate_ca(
+    cluster: &RaftCluster,
     evidence: &Evidence,
     screen: &mut Screen,
-) -> Request<'a> {
+) -> Request {
     let overlap = cluster.spec.tls.ca_overlap.as_deref().unwrap_or("24h");
     let summary = format!(
         "Requested new CAs for {}. The operator will add them, then replace the certificates \
@@ -118,11 +104,7 @@ pub(super) fn rotate_ca<'a>(
         cluster.metadata.name
     );
     explain(cluster, &summary, evidence, screen);
-    Request {
-        cluster,
-        key: ROTATE_CA,
-        value: request_time(evidence),
-    }
+    (ROTATE_CA, request_time(evidence))
 }
 
 /// Shows what was requested, what delays it, and how to follow it.
@@ -147,7 +129,7 @@ fn explain(cluster: &RaftCluster, summary: &str, evidence: &Evidence, screen: &m
         let start = cluster.start_command();
         let warning = format!("The cluster is stopped. The request waits until you run {start}.");
         screen.paragraph("Warning: ", &warning);
-    } else if !freshness.lacks_operator() && cluster.condition("QuorumHealthy", "True").is_none() {
+    } else if !freshness.lacks_operator() && cluster.condition(QUORUM_HEALTHY, "True").is_none() {
         let warning = "The operator sees no healthy quorum. The request stays in place, and takes \
                        effect once a majority of the members responds.";
         screen.paragraph("Warning: ", warning);

@@ -5,28 +5,35 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use jiff::Timestamp;
+pub(super) use raftery_status::MemberStatus as Member;
+use raftery_status::names::annotations::{RECOVER, REPLACE, RESTART, ROTATE_CA, TRANSFER};
+use raftery_status::names::conditions::{
+    CERTIFICATES_READY, CLIENTS_AUTHENTICATED, DISASTER_RECOVERY_READY, LEDGER_EXPORTED,
+    QUORUM_HEALTHY, READY, RECONCILING, STALLED,
+};
+use raftery_status::names::reasons::{
+    EXPORTED, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, ROTATING_CA, SOME_VOTERS_UNRESPONSIVE,
+};
+use raftery_status::{
+    AlarmStatus, AuthStatus, BackupStatus, ClientAccess, ClusterVersionStatus, Handled,
+    ImportStatus, OpenEnum, RecoveryStatus, RestoreStatus, RolloutPhase, RolloutStatus,
+    StorageStatus, is_same_hex, lenient,
+};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::origin::{Backup, Import, Recovery, Restore};
 use super::screen::shell_quote;
 
 /// The default of `spec.replicas`.
 const DEFAULT_REPLICAS: u32 = 3;
-
-pub(super) const RECOVER: &str = "raftery.dev/recover";
-pub(super) const REPLACE: &str = "raftery.dev/replace";
-pub(super) const RESTART: &str = "raftery.dev/restart";
-pub(super) const RESTORE: &str = "raftery.dev/restore";
-pub(super) const ROTATE_CA: &str = "raftery.dev/rotate-ca";
-pub(super) const TRANSFER: &str = "raftery.dev/transfer";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct RaftCluster {
     pub(super) metadata: Metadata,
     pub(super) spec: Spec,
+    #[serde(deserialize_with = "lenient::fields")]
     pub(super) status: Status,
 }
 
@@ -47,7 +54,7 @@ pub(super) struct Spec {
     replicas: Option<u32>,
     version: Option<String>,
     pub(super) image: Option<String>,
-    pub(super) client_access: Option<String>,
+    pub(super) client_access: Option<OpenEnum<ClientAccess>>,
     pub(super) paused: bool,
     pub(super) deletion_protection: bool,
     pub(super) storage: StorageSpec,
@@ -68,12 +75,6 @@ pub(super) struct AuthSpec {
 pub(super) struct User {
     pub(super) name: String,
     pub(super) password_secret_ref: Option<SecretRef>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct AuthStatus {
-    pub(super) enabled: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -119,7 +120,7 @@ pub(super) struct Status {
     pub(super) observed_generation: Option<i64>,
     pub(super) version: Option<String>,
     pub(super) image: Option<String>,
-    pub(super) cluster_version: Option<ClusterVersion>,
+    pub(super) cluster_version: Option<ClusterVersionStatus>,
     pub(super) leader: Option<String>,
     pub(super) ready_replicas: u32,
     pub(super) plan: Option<String>,
@@ -127,76 +128,22 @@ pub(super) struct Status {
     pub(super) conditions: Vec<Condition>,
     pub(super) members: Vec<Member>,
     /// What all running members serve. Absent while they differ.
-    pub(super) client_access: Option<String>,
+    pub(super) client_access: Option<OpenEnum<ClientAccess>>,
     pub(super) auth: AuthStatus,
-    pub(super) storage: Storage,
-    pub(super) alarms: Vec<Alarm>,
+    pub(super) storage: Option<StorageStatus>,
+    pub(super) alarms: Vec<AlarmStatus>,
     pub(super) lineage: Option<String>,
-    pub(super) import: Option<Import>,
-    pub(super) backup: Option<Backup>,
+    pub(super) import: Option<ImportStatus>,
+    pub(super) backup: Option<BackupStatus>,
     /// Present while the quorum is lost and a member with data responds.
-    pub(super) recovery: Option<Recovery>,
+    pub(super) recovery: Option<RecoveryStatus>,
     /// The defaults of the chart that apply, in the shape of the spec.
     pub(super) defaults: Option<BTreeMap<String, Value>>,
     /// Present during a rollout, if the operator limits them.
-    pub(super) rollout: Option<Rollout>,
-    pub(super) restore: Option<Restore>,
+    pub(super) rollout: Option<RolloutStatus>,
+    pub(super) restore: Option<RestoreStatus>,
     pub(super) handled: Handled,
     operator: OperatorNotes,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct ClusterVersion {
-    pub(crate) current: u32,
-    pub(crate) oldest_release: String,
-    pub(crate) trial: Option<Trial>,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Trial {
-    pub(crate) next: u32,
-    pub(crate) ends_at: Option<Timestamp>,
-}
-
-impl fmt::Display for ClusterVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (current, oldest) = (self.current, &self.oldest_release);
-        write!(
-            f,
-            "cluster version {current}, which needs release {oldest} or later"
-        )?;
-        match self.trial.as_ref().map(|trial| trial.ends_at) {
-            Some(Some(end)) => write!(f, "; on trial until {end}"),
-            Some(None) => f.write_str("; on trial until it is finalized"),
-            None => Ok(()),
-        }
-    }
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Rollout {
-    pub(super) phase: String,
-    pub(super) waiting_for: Vec<String>,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Storage {
-    pub(super) data_bytes: Option<i64>,
-    pub(super) quota_bytes: Option<i64>,
-    /// The least of all members.
-    pub(super) disk_free_bytes: Option<i64>,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub(super) struct Alarm {
-    #[serde(rename = "type")]
-    pub(super) kind: String,
-    pub(super) member: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -216,48 +163,6 @@ pub(super) struct Condition {
     pub(super) message: String,
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Member {
-    pub(super) name: String,
-    pub(super) id: String,
-    pub(super) role: Option<String>,
-    pub(super) phase: Option<String>,
-    pub(super) ready: bool,
-    pub(super) node_name: Option<String>,
-    pub(super) claim: Option<String>,
-    pub(super) capacity: Option<String>,
-    pub(super) disk_free_bytes: Option<i64>,
-    pub(super) problem: Option<String>,
-    /// The proof that its history has diverged.
-    pub(super) quarantined: Option<String>,
-    pub(super) score: Option<i64>,
-    pub(super) fast_score: Option<i64>,
-    pub(super) rank: Option<i64>,
-    pub(super) last_verdict: Option<String>,
-    pub(super) slow_since: Option<String>,
-    pub(super) shedding: Option<Shedding>,
-}
-
-/// Why a member sends its clients to the others.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub(super) struct Shedding {
-    reason: String,
-    pub(super) message: String,
-}
-
-/// The last values of the annotations that the operator has handled.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Handled {
-    pub(super) recover: Option<String>,
-    pub(super) restart: Option<String>,
-    transfer: Option<String>,
-    #[serde(rename = "rotateCA")]
-    pub(super) rotate_ca: Option<String>,
-}
-
 impl RaftCluster {
     /// Returns the name of the Service and of the Secret for clients.
     pub(super) fn client_name(&self) -> String {
@@ -270,8 +175,11 @@ impl RaftCluster {
 
     /// Returns the condition of this type if it has this status.
     pub(super) fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
-        let mut conditions = self.status.conditions.iter();
-        conditions.find(|condition| condition.kind == kind && condition.status == status)
+        self.find_condition(|it| it.kind == kind && it.status == status)
+    }
+
+    pub(super) fn find_condition(&self, test: impl Fn(&Condition) -> bool) -> Option<&Condition> {
+        self.status.conditions.iter().find(|&it| test(it))
     }
 
     /// Returns whether the status describes the present spec.
@@ -282,7 +190,7 @@ impl RaftCluster {
     /// Returns whether the cluster is ready, and the operator has nothing left to do for its members.
     pub(super) fn is_settled(&self) -> bool {
         let is = |kind| self.condition(kind, "True").is_some();
-        self.is_observed() && is("Ready") && !is("Reconciling") && !is("Stalled")
+        self.is_observed() && is(READY) && !is(RECONCILING) && !is(STALLED)
     }
 
     /// Returns the URL to which the cluster is backed up.
@@ -318,14 +226,12 @@ impl RaftCluster {
 
     /// Returns whether a rollout waits for those of other clusters.
     pub(super) fn is_queued(&self) -> bool {
-        (self.status.rollout.as_ref()).is_some_and(|it| it.phase == "Waiting")
+        (self.status.rollout.as_ref()).is_some_and(|it| it.phase == RolloutPhase::Waiting)
     }
 
     pub(super) fn has_failed_rollout(&self) -> bool {
-        self.status
-            .conditions
-            .iter()
-            .any(|it| it.reason == "RolloutFailed")
+        self.find_condition(|it| it.reason == ROLLOUT_FAILED)
+            .is_some()
     }
 
     /// Returns the member whose replacement was requested, until it is removed.
@@ -334,17 +240,18 @@ impl RaftCluster {
         self.status.members.iter().find(|member| member.has_id(id))
     }
 
+    /// Returns the member with this pod or ID, if it is quarantined.
+    pub(super) fn quarantined(&self, member: &str) -> Option<&Member> {
+        let mut members = self.status.members.iter();
+        members.find(|it| it.quarantined.is_some() && (it.name == member || it.has_id(member)))
+    }
+
     /// Describes the requests that the operator has not finished.
     pub(super) fn pending_requests(&self) -> impl Iterator<Item = String> {
-        let Handled {
-            recover,
-            restart,
-            transfer,
-            rotate_ca,
-        } = &self.status.handled;
-        let unhandled = |key, handled: &Option<String>| {
+        let handled = &self.status.handled;
+        let unhandled = |key, last: &Option<String>| {
             let value = self.metadata.annotations.get(key);
-            value.filter(|_| value != handled.as_ref())
+            value.filter(|_| value != last.as_ref())
         };
         // A recovery is void once the lineage that it names has ended.
         let names_lineage = |value: &&String| {
@@ -352,29 +259,31 @@ impl RaftCluster {
             both.is_some_and(|((_, named), lineage)| is_same_hex(named, lineage))
         };
         let requests = [
-            unhandled(RECOVER, recover)
+            unhandled(RECOVER, &handled.recover)
                 .filter(names_lineage)
                 .map(|value| format!("recover from a lost quorum ({value})")),
             self.pending_replacement()
                 .map(|member| format!("replace {member}")),
-            unhandled(RESTART, restart).map(|value| format!("restart all pods ({value})")),
-            unhandled(TRANSFER, transfer).map(|value| format!("transfer leadership ({value})")),
-            unhandled(ROTATE_CA, rotate_ca).map(|value| format!("rotate the CAs ({value})")),
+            unhandled(RESTART, &handled.restart).map(|value| format!("restart all pods ({value})")),
+            unhandled(TRANSFER, &handled.transfer)
+                .map(|value| format!("transfer leadership ({value})")),
+            unhandled(ROTATE_CA, &handled.rotate_ca)
+                .map(|value| format!("rotate the CAs ({value})")),
         ];
         requests.into_iter().flatten()
     }
 
     /// Returns the way of access that the spec asks for. A cluster from the release e2a9e84 stays
     /// without TLS until its spec says otherwise.
-    pub(super) fn client_access(&self) -> &str {
+    pub(super) fn client_access(&self) -> OpenEnum<ClientAccess> {
         let is_inherited =
             self.status.operator.takeover.is_some() && self.spec.tls.client_ca.is_none();
         let default = if is_inherited {
-            "Plaintext"
+            ClientAccess::Plaintext
         } else {
-            "MutualTLS"
+            ClientAccess::MutualTls
         };
-        self.spec.client_access.as_deref().unwrap_or(default)
+        (self.spec.client_access.clone()).unwrap_or(OpenEnum::Known(default))
     }
 
     /// Returns whether an operator has ever written the status. The CRD's default has generation -1.
@@ -452,37 +361,39 @@ impl Spec {
 impl Condition {
     /// Returns whether the condition says that clients need no certificate, which the spec chooses.
     pub(super) fn is_open_access(&self) -> bool {
-        self.kind == "ClientsAuthenticated" && self.status == "False"
+        self.kind == CLIENTS_AUTHENTICATED && self.status == "False"
     }
 
     /// Returns whether the condition warns of a future disaster, and not of a present problem.
     pub(super) fn is_disaster_warning(&self) -> bool {
-        self.kind == "DisasterRecoveryReady" && self.status == "False"
+        self.kind == DISASTER_RECOVERY_READY && self.status == "False"
     }
 
+    /// This only chooses which message `status` shows as the next step, so the text may decide.
     pub(super) fn names_command(&self) -> bool {
         self.message.contains("`kubectl ") || self.message.contains("`etcdctl ")
     }
 
     pub(super) fn is_ca_rotation(&self) -> bool {
-        self.kind == "CertificatesReady" && self.reason == "RotatingCA"
+        self.kind == CERTIFICATES_READY && self.reason == ROTATING_CA
     }
 
-    /// Returns whether all members have taken a step of a rotation, and the clients now have their time.
+    /// Returns whether all members have taken a step of a rotation, and the clients now have their time. The
+    /// status has no field for this. The step that only starts the wait names the setting without parentheses.
     pub(super) fn is_ca_overlap(&self) -> bool {
-        self.is_ca_rotation() && self.message.contains("spec.tls.caOverlap")
+        self.is_ca_rotation() && self.message.contains("(spec.tls.caOverlap)")
     }
 
     pub(super) fn is_rollout(&self) -> bool {
-        matches!(&*self.reason, "RollingOut" | "RolloutQueued")
+        matches!(&*self.reason, ROLLING_OUT | ROLLOUT_QUEUED)
     }
 
     /// Returns true if the condition is as in a healthy cluster at rest.
     pub(super) fn is_normal(&self) -> bool {
         match self.kind.as_str() {
-            "Reconciling" | "Stalled" => self.status == "False",
-            "QuorumHealthy" if self.reason == "SomeVotersUnresponsive" => false,
-            "LedgerExported" if self.reason != "Exported" => false,
+            RECONCILING | STALLED => self.status == "False",
+            QUORUM_HEALTHY if self.reason == SOME_VOTERS_UNRESPONSIVE => false,
+            LEDGER_EXPORTED if self.reason != EXPORTED => false,
             _ => self.status == "True" && !self.is_ca_rotation(),
         }
     }
@@ -492,34 +403,4 @@ impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.reason, self.message)
     }
-}
-
-impl RaftCluster {
-    /// Returns the member with this pod or ID, if it is quarantined.
-    pub(super) fn quarantined(&self, member: &str) -> Option<&Member> {
-        let mut members = self.status.members.iter();
-        members.find(|it| it.quarantined.is_some() && (it.name == member || it.has_id(member)))
-    }
-}
-
-impl Member {
-    pub(super) fn has_id(&self, text: &str) -> bool {
-        is_same_hex(&self.id, text)
-    }
-
-    pub(super) fn is_voter(&self) -> bool {
-        matches!(self.role.as_deref(), Some("Leader" | "Follower"))
-    }
-}
-
-impl fmt::Display for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (member {})", self.name, self.id)
-    }
-}
-
-/// Returns whether two texts are the same number in hexadecimal.
-pub(super) fn is_same_hex(one: &str, other: &str) -> bool {
-    let parse = |text| u64::from_str_radix(text, 16).ok();
-    parse(one).is_some_and(|number| parse(other) == Some(number))
 }

@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
+use raftery_status::names::annotations::RESTORE;
+use raftery_status::names::conditions::{BACKUP_CURRENT, READY, STALLED, WRITABLE};
+use raftery_status::names::reasons::{POD_FAILING, WRONG_SIZE};
+use raftery_status::{RestorePhase, RestoreStatus};
 use tokio::time::{Instant, sleep};
 
 use super::api::ClusterApi;
-use super::consent::confirm;
 use super::freshness::Freshness;
 use super::look::look_at;
-use super::origin::Restore;
-use super::resource::{RESTORE, RaftCluster};
+use super::origin::describe_progress;
+use super::resource::RaftCluster;
 use super::screen::Screen;
 use crate::args::InPlaceArgs;
 use crate::progress::Progress;
-use crate::signals;
+use crate::{prompt, signals};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The status shows a request within this time, even if the operator has to start again.
@@ -29,7 +32,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
 struct Session<'a> {
     api: ClusterApi,
     args: &'a InPlaceArgs,
-    program: &'static str,
     progress: &'a Progress,
     /// The annotation without the words that steer the restore.
     key: String,
@@ -44,22 +46,21 @@ enum Order {
     Cancel,
 }
 
-pub(crate) async fn run(args: &InPlaceArgs, program: &'static str) -> Result<()> {
-    let result = Progress::during(async |progress| restore(args, program, progress).await).await;
+pub(crate) async fn run(args: &InPlaceArgs) -> Result<()> {
+    let result = Progress::during(async |progress| restore(args, progress).await).await;
     // As text, even a closed pipe is a failure.
     result.map_err(|error| {
-        let error = Screen::new(program, &args.kube).adapt_commands(&format!("{error:#}"));
+        let error = Screen::new(&args.kube).adapt_commands(&format!("{error:#}"));
         anyhow!("restore of {}: {error}", args.cluster)
     })
 }
 
-async fn restore(args: &InPlaceArgs, program: &'static str, progress: &Progress) -> Result<()> {
+async fn restore(args: &InPlaceArgs, progress: &Progress) -> Result<()> {
     let api = ClusterApi::connect(&args.kube, false)?;
     let (cluster, evidence) = look_at(&api, &args.cluster).await?;
     let session = |key| Session {
         api,
         args,
-        program,
         progress,
         key,
     };
@@ -131,11 +132,11 @@ impl Session<'_> {
         let consent = signals::cancelling(async {
             let proven = async {
                 self.send(Order::Prove).await?;
-                self.follow("Proven").await
+                self.follow(RestorePhase::Proven).await
             };
             let cluster = proven.await.inspect_err(|_| is_open = false)?;
-            let cluster =
-                cluster.with_context(|| self.timed_out("Proven", "Nothing was restored"))?;
+            let cluster = cluster
+                .with_context(|| self.timed_out(RestorePhase::Proven, "Nothing was restored"))?;
             self.ask(&cluster, self.own(&cluster)?).await
         })
         .await;
@@ -162,7 +163,7 @@ impl Session<'_> {
         .await
     }
 
-    async fn join(&self, cluster: &RaftCluster, running: &Restore) -> Result<()> {
+    async fn join(&self, cluster: &RaftCluster, running: &RestoreStatus) -> Result<()> {
         let asked = point(self.args);
         let is_same = asked
             .split(',')
@@ -181,21 +182,24 @@ impl Session<'_> {
         self.finish().await
     }
 
-    async fn ask(&self, cluster: &RaftCluster, restore: &Restore) -> Result<()> {
+    async fn ask(&self, cluster: &RaftCluster, restore: &RestoreStatus) -> Result<()> {
         let mut screen = self.screen();
         losses::explain(cluster, restore, self.args.discard, &mut screen);
         writeln!(io::stdout(), "{}", screen.text())?;
         if self.args.yes || self.args.dry_run {
             return Ok(());
         }
-        confirm(&self.args.cluster, "restore").await
+        prompt::accept_loss(&self.args.cluster, "restore").await
     }
 
     async fn finish(&self) -> Result<()> {
         self.note("The restore continues if you interrupt this command.");
-        let cluster = self.follow("Done").await?;
+        let cluster = self.follow(RestorePhase::Done).await?;
         let cluster = cluster.with_context(|| {
-            self.timed_out("Done", "The operator continues; see status.restore")
+            self.timed_out(
+                RestorePhase::Done,
+                "The operator continues; see status.restore",
+            )
         })?;
         let done = self.own(&cluster)?;
         let undo = done
@@ -203,11 +207,11 @@ impl Session<'_> {
             .as_deref()
             .unwrap_or("The old data was discarded, so this cannot be undone.");
         self.say(&format!("{cluster}: {}. {undo}", done.message))?;
-        self.note("Clients are served. Waiting until all members are ready and a new base backup is stored.");
+        self.note("Waiting until all members are ready and a new base backup is stored.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
             let holds = |name| cluster.condition(name, "True").is_some();
-            let serves = holds("Ready") || (holds("Writable") && lacks_member(cluster));
-            Ok(serves && holds("BackupCurrent"))
+            let serves = holds(READY) || (holds(WRITABLE) && lacks_member(cluster));
+            Ok(serves && holds(BACKUP_CURRENT))
         });
         match settled.await? {
             Some(cluster) if lacks_member(&cluster) => self.note(&format!(
@@ -216,10 +220,16 @@ impl Session<'_> {
                 cluster.kubectl("raftery status", &[])
             )),
             Some(_) => self.note("It is ready, and its backup is current."),
-            None => self.note(&format!(
-                "Warning: this is taking longer than usual; see {}.",
-                cluster.kubectl("raftery status", &[])
-            )),
+            None => {
+                let (cluster, _) = look_at(&self.api, &self.args.cluster).await?;
+                let holds = |name| cluster.condition(name, "True").is_some();
+                let status = cluster.kubectl("raftery status", &[]);
+                ensure!(
+                    holds("Ready") || holds("Writable"),
+                    "the data is restored, but the cluster does not accept writes; see {status}"
+                );
+                self.note(&format!("Warning: it accepts writes, but is not ready or has no current backup; see {status}."));
+            }
         }
         Ok(())
     }
@@ -276,32 +286,32 @@ impl Session<'_> {
     }
 
     /// Shows the progress up to a phase. Returns `None` after `--timeout`.
-    async fn follow(&self, goal: &str) -> Result<Option<RaftCluster>> {
+    async fn follow(&self, goal: RestorePhase) -> Result<Option<RaftCluster>> {
         let reached = self.poll(self.args.timeout, async |cluster| {
             // The operator rebuilds a lost status.
             if cluster.status.restore.is_none() {
                 return Ok(false);
             }
             let own = self.own(cluster)?;
-            match own.phase.as_str() {
-                phase if phase == goal => return Ok(true),
+            match own.phase.known() {
+                phase if phase == Some(goal) => return Ok(true),
                 _ if own.has_ended() => bail!("{}", own.message),
-                "Held" if !own.discard => bail!("{}", own.describe()),
+                Some(RestorePhase::Held) if !own.discard => bail!("{}", own.describe()),
                 _ if cluster.spec.paused => bail!(
                     "it waits, because the cluster is paused. {}",
                     ways_on(cluster)
                 ),
-                phase => self.note(&format!("{phase}: {}", own.message)),
+                _ => self.note(&format!("{}: {}", own.phase, own.message)),
             }
             if let Some(progress) = &own.progress {
-                self.note(&format!("  {progress}"));
+                self.note(&format!("  {}", describe_progress(progress)));
             }
-            let backup = cluster.condition("BackupCurrent", "False");
-            if let Some(failing) = backup.filter(|it| it.reason == "PodFailing") {
+            let backup = cluster.condition(BACKUP_CURRENT, "False");
+            if let Some(failing) = backup.filter(|it| it.reason == POD_FAILING) {
                 self.note(&format!("Warning: {failing}"));
             }
             if let Some(stalled) = cluster
-                .condition("Stalled", "True")
+                .condition(STALLED, "True")
                 .filter(|_| !own.keeps_old_data())
             {
                 self.note(&format!("Warning: {stalled}"));
@@ -311,9 +321,9 @@ impl Session<'_> {
         reached.await
     }
 
-    fn timed_out(&self, goal: &str, outcome: &str) -> String {
+    fn timed_out(&self, goal: RestorePhase, outcome: &str) -> String {
         let waited = humantime::format_duration(self.args.timeout);
-        format!("its phase is not {goal} after {waited} (--timeout). {outcome}")
+        format!("its phase is not {goal:?} after {waited} (--timeout). {outcome}")
     }
 
     /// Returns the first RaftCluster that passes the check, or `None` after the time limit.
@@ -338,7 +348,7 @@ impl Session<'_> {
         Ok(None)
     }
 
-    fn own<'c>(&self, cluster: &'c RaftCluster) -> Result<&'c Restore> {
+    fn own<'c>(&self, cluster: &'c RaftCluster) -> Result<&'c RestoreStatus> {
         let own = cluster
             .status
             .restore
@@ -363,7 +373,7 @@ impl Session<'_> {
     }
 
     fn screen(&self) -> Screen {
-        Screen::new(self.program, &self.args.kube)
+        Screen::new(&self.args.kube)
     }
 }
 
@@ -380,7 +390,7 @@ impl Order {
 
 /// A restored cluster opens with a majority of its members.
 fn lacks_member(cluster: &RaftCluster) -> bool {
-    (cluster.condition("Ready", "False")).is_some_and(|it| it.reason == "WrongSize")
+    (cluster.condition(READY, "False")).is_some_and(|it| it.reason == WRONG_SIZE)
 }
 
 fn ways_on(cluster: &RaftCluster) -> String {

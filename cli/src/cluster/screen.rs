@@ -3,7 +3,7 @@
 
 pub(super) use raftery_console::shell_quote;
 
-use crate::args::KubeArgs;
+use crate::args::{KubeArgs, program};
 use crate::output::{format_table, printable};
 
 const COLUMNS: usize = 100;
@@ -27,16 +27,16 @@ pub(crate) type Column<T> = (&'static str, fn(&T) -> Option<String>);
 /// The output of a command.
 pub(crate) struct Screen {
     text: String,
-    program: &'static str,
+    pub(super) program: &'static str,
     /// Added to each suggested command. Otherwise it might go to another Kubernetes cluster.
     options: String,
 }
 
 impl Screen {
-    pub(crate) fn new(program: &'static str, kube: &KubeArgs) -> Self {
+    pub(crate) fn new(kube: &KubeArgs) -> Self {
         Self {
             text: String::new(),
-            program,
+            program: program(),
             options: kubectl_options(kube),
         }
     }
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     fn show(kube: &KubeArgs, text: &str) -> String {
-        let mut screen = Screen::new("raftery", kube);
+        let mut screen = Screen::new(kube);
         screen.paragraph("Next: ", text);
         screen.text()
     }

@@ -325,3 +325,46 @@ fn text_from_the_cluster_cannot_control_the_terminal() {
     }
     assert_eq!(document(&odd, &agreeing())["version"], text);
 }
+
+#[test]
+fn the_json_keeps_its_fields_whatever_the_operator_adds() {
+    let (mut newer, time) = (demo(), "2027-01-05T10:00:00Z");
+    let status = &mut newer["status"];
+    status["members"] = json!([
+        {"id": "a0", "ordinal": 0, "phase": "Newer", "phaseSince": time, "slowSince": time},
+    ]);
+    status["alarms"] = json!([{"type": "NEWER"}]);
+    status["rollout"] = json!({"phase": "Newer"});
+    status["restore"] = json!({"phase": "Newer", "progress": {"step": "a", "startedAt": time}});
+    status["backup"] = json!({"url": "s3://b", "verifiedAt": time});
+    status["clusterVersion"] = json!({"current": 10, "trial": {"next": 11}});
+    status["clientAccess"] = json!("Newer");
+    status["leader"] = json!({"hasAnotherType": true});
+    let expected = json!({
+        "members": [{
+            "name": "", "id": "a0", "role": null, "phase": "Newer", "ready": false,
+            "nodeName": null, "claim": null, "capacity": null, "diskFreeBytes": null,
+            "problem": null, "quarantined": null, "score": null, "fastScore": null, "rank": null,
+            "lastVerdict": null, "slowSince": time, "shedding": null,
+        }],
+        "alarms": [{"type": "NEWER", "member": null}],
+        "rollout": {"phase": "Newer", "waitingFor": []},
+        "restore": {
+            "request": "", "phase": "Newer", "message": "", "advice": null, "dryRun": false,
+            "progress": {"step": "a", "percent": null, "secondsLeft": null},
+            "discard": false, "target": null, "revisionBefore": null, "undo": null,
+        },
+        "backup": {
+            "url": "s3://b", "history": null, "revision": null, "recoverableFrom": null,
+            "recoverableUntil": null, "verifiedAt": time, "fork": null, "stoppedAtRevision": null,
+            "complete": null,
+        },
+        "clusterVersion": {"current": 10, "oldestRelease": "", "trial": {"next": 11, "endsAt": null}},
+        "clientAccess": "Newer", "leader": null, "version": "0.1.0",
+    });
+    let shown = document(&newer, &agreeing());
+    for (field, value) in expected.as_object().unwrap() {
+        assert_eq!(shown[field], *value, "{field}");
+    }
+    assert_says("status", &[&newer], "Restore: Newer:");
+}

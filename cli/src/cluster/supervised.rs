@@ -1,6 +1,7 @@
 //! A RaftCluster for the console: its pods through port-forwards, and the operator's view from its status.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,6 +11,13 @@ use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, Purpose, User};
 use raftery_console::{
     Cluster, Finding, Invocation, Level, RaftClusterName, Supervision, shell_quote,
+};
+use raftery_status::names::conditions::{
+    BACKUP_CURRENT, DISASTER_RECOVERY_READY, LEDGER_EXPORTED, RECONCILING, RESTORE_SUCCEEDED,
+    STALLED, STORAGE_FITS, WRITABLE,
+};
+use raftery_status::names::reasons::{
+    MEMORY_NEARLY_FULL, PREFIX_FULL, PREFIX_NEARLY_FULL, SHARED_NODE, SHARED_ZONE, TOO_FEW_MEMBERS,
 };
 use tokio::net::TcpStream;
 
@@ -21,12 +29,11 @@ use super::look::look_at;
 use super::resource::{Condition, RaftCluster};
 use super::screen::{Screen, kubectl_options};
 use super::{backup, pods};
-use crate::args::{KubeArgs, NodeArgs};
+use crate::args::{KubeArgs, NodeArgs, program};
 use crate::login;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
-pub(super) const REMEDY: &str = "The operator replaces it if the cluster has a quorum, and another volume or Kubernetes node would help.";
-const BACKUP_CURRENT: &str = "BackupCurrent";
+const REMEDY: &str = "The operator replaces it if the cluster has a quorum, and another volume or Kubernetes node would help.";
 
 pub(crate) struct SupervisedCluster {
     api: ClusterApi,
@@ -38,6 +45,8 @@ pub(crate) struct SupervisedCluster {
     invocation: Invocation,
     /// The last state that could be read.
     resource: RefCell<Rc<RaftCluster>>,
+    /// Takes the place of the operator's findings, which `status` shows by itself.
+    pub(super) supervision: Option<Supervision>,
 }
 
 impl SupervisedCluster {
@@ -46,19 +55,15 @@ impl SupervisedCluster {
         kube: &KubeArgs,
         files: &NodeArgs,
         user: Option<User>,
-        program: &'static str,
     ) -> Result<Self> {
-        let (api, screen) = (
-            ClusterApi::connect(kube, false)?,
-            Screen::new(program, kube),
-        );
+        let (api, screen) = (ClusterApi::connect(kube, false)?, Screen::new(kube));
         let resource = pods::read_cluster(&api, name).await?;
         let name = resource.metadata.name.clone();
         let loaded = Credentials::load(&api, &resource, files).await;
         loaded.map_err(|error| anyhow!(screen.adapt_commands(&format!("{error:#}"))))?;
         let invocation = Invocation {
             raft_cluster: Some(RaftClusterName {
-                program,
+                program: program(),
                 name: name.clone(),
                 namespace: resource.metadata.namespace.clone(),
             }),
@@ -70,6 +75,7 @@ impl SupervisedCluster {
             title: format!("{}/{name}", resource.metadata.namespace),
             resource: RefCell::new(resource.into()),
             files: files.clone(),
+            supervision: None,
             api,
             screen,
             name,
@@ -101,18 +107,23 @@ impl SupervisedCluster {
             shell_quote(name),
             shell_quote(namespace)
         );
+        let [from, verified] = [&backup.recoverable_from, &backup.verified_at]
+            .map(|time| time.as_ref().map(|time| time.0.to_string()));
         raftery_console::unverified_backup(
-            backup.recoverable_from.as_deref(),
-            backup.verified_at.as_deref(),
+            from.as_deref(),
+            verified.as_deref(),
             jiff::Timestamp::now(),
             &self.screen.adapt_commands(&logs),
         )
     }
 
     async fn read(&self) -> Result<Supervision> {
+        if let Some(known) = &self.supervision {
+            return Ok(known.clone());
+        }
         let look = tokio::time::timeout(STATUS_TIMEOUT, look_at(&self.api, &self.name));
         let (cluster, evidence) = look.await.context("the API server does not respond")??;
-        let finding = |level, title: String, text: &str| {
+        let finding = |level, title: &str, text: &str| {
             Finding::new(level, title, self.screen.adapt_commands(text))
         };
         let conditions = cluster.status.conditions.iter();
@@ -124,84 +135,71 @@ impl SupervisedCluster {
             let title = format!("The operator reports {}: {}", it.kind, it.reason);
             Finding {
                 runbook: runbook(it),
-                ..finding(level(it), title, &it.message)
+                ..finding(level(it), &title, &it.message)
             }
         }));
         let advice = next_action(&cluster, &Freshness::new(&cluster, &evidence));
-        if advice != NOTHING_TO_DO
-            && !cluster
-                .status
-                .conditions
-                .iter()
-                .any(|it| it.message == advice)
-        {
+        if advice != NOTHING_TO_DO && cluster.find_condition(|it| it.message == advice).is_none() {
             let worst = findings.iter().map(|finding| finding.level).max();
-            findings.insert(
-                0,
-                finding(
-                    worst.unwrap_or(Level::Warning),
-                    "The operator's advice".to_owned(),
-                    &advice,
-                ),
-            );
+            let level = worst.unwrap_or(Level::Warning);
+            findings.insert(0, finding(level, "The operator's advice", &advice));
         }
-        let current = cluster
-            .status
-            .conditions
-            .iter()
-            .find(|it| it.kind == BACKUP_CURRENT);
-        let backup = match (
-            current.filter(|it| it.status != "True"),
-            &cluster.status.backup,
-        ) {
+        let problem = cluster.find_condition(|it| it.kind == BACKUP_CURRENT && it.status != "True");
+        let backup = match (problem, &cluster.status.backup) {
             (Some(problem), _) => finding(
                 Level::Warning,
-                format!("Not current: {}", problem.reason),
+                &format!("Not current: {}", problem.reason),
                 &problem.message,
             )
             .with_runbook("RafteryBackupNotCurrent"),
-            (None, Some(state)) => self.unverified_backup(&cluster).unwrap_or_else(|| {
-                finding(Level::Good, "Current".to_owned(), &backup::describe(state))
-            }),
+            (None, Some(state)) => self
+                .unverified_backup(&cluster)
+                .unwrap_or_else(|| finding(Level::Good, "Current", &backup::describe(state))),
             (None, None) => finding(
                 Level::Plain,
-                "None".to_owned(),
+                "None",
                 "Set `spec.backup` to enable point-in-time recovery.",
             ),
         };
-        let is_writable = cluster.condition("Writable", "True").is_some();
+        let is_writable = cluster.condition(WRITABLE, "True").is_some();
         self.resource.replace(cluster.into());
-        Ok(Supervision {
-            has_operator: true,
-            is_writable,
-            remedy: REMEDY,
-            findings,
-            backup: Some(backup),
-        })
+        Ok(supervision(is_writable, findings, Some(backup)))
+    }
+}
+
+pub(super) fn supervision(
+    is_writable: bool,
+    findings: Vec<Finding>,
+    backup: Option<Finding>,
+) -> Supervision {
+    Supervision {
+        has_operator: true,
+        is_writable,
+        remedy: REMEDY,
+        findings,
+        backup,
     }
 }
 
 pub(super) fn level(condition: &Condition) -> Level {
     match (&*condition.kind, &*condition.status) {
-        ("Stalled", "True") | ("Writable", "False") => Level::Bad,
-        ("Reconciling" | "DisasterRecoveryReady", _) | ("RestoreSucceeded", "Unknown") => {
-            Level::Plain
-        }
-        _ if condition.is_open_access() || condition.reason == "TooFewMembers" => Level::Plain,
+        (STALLED, "True") | (WRITABLE, "False") => Level::Bad,
+        (RECONCILING | DISASTER_RECOVERY_READY, _) | (RESTORE_SUCCEEDED, "Unknown") => Level::Plain,
+        _ if condition.is_open_access() || condition.reason == TOO_FEW_MEMBERS => Level::Plain,
         _ => Level::Warning,
     }
 }
 
 fn runbook(condition: &Condition) -> Option<&'static str> {
     match condition.kind.as_str() {
-        "Stalled" => Some("RafteryStalled"),
-        "Writable" => Some("RafteryNotWritable"),
-        _ if condition.reason == "MemoryNearlyFull" => Some("RafteryMemoryNearlyFull"),
-        "StorageFits" => Some("RafteryStorageCannotGrow"),
-        _ if condition.reason == "PrefixFull" => Some("RafteryPrefixQuotaFull"),
-        _ if condition.reason == "PrefixNearlyFull" => Some("RafteryPrefixQuotaNearlyFull"),
-        _ if matches!(&*condition.reason, "SharedNode" | "SharedZone") => Some("RafteryPoorSpread"),
-        "LedgerExported" => Some("RafteryLedgerNotExported"),
+        STALLED => Some("RafteryStalled"),
+        WRITABLE => Some("RafteryNotWritable"),
+        _ if condition.reason == MEMORY_NEARLY_FULL => Some("RafteryMemoryNearlyFull"),
+        STORAGE_FITS => Some("RafteryStorageCannotGrow"),
+        _ if condition.reason == PREFIX_FULL => Some("RafteryPrefixQuotaFull"),
+        _ if condition.reason == PREFIX_NEARLY_FULL => Some("RafteryPrefixQuotaNearlyFull"),
+        _ if matches!(&*condition.reason, SHARED_NODE | SHARED_ZONE) => Some("RafteryPoorSpread"),
+        LEDGER_EXPORTED => Some("RafteryLedgerNotExported"),
         _ => None,
     }
 }
@@ -213,16 +211,8 @@ impl Cluster for SupervisedCluster {
 
     fn addresses(&self, _advertised: Vec<String>) -> Vec<String> {
         let resource = self.resource.borrow();
-        let mut pods = Vec::from_iter(
-            resource
-                .status
-                .members
-                .iter()
-                .map(|member| member.name.clone()),
-        );
-        pods.sort();
-        pods.dedup();
-        pods
+        let pods = resource.status.members.iter().map(|it| it.name.clone());
+        BTreeSet::from_iter(pods).into_iter().collect()
     }
 
     fn user(&self) -> Option<&User> {
@@ -237,16 +227,11 @@ impl Cluster for SupervisedCluster {
     }
 
     fn supervise(&self) -> LocalBoxFuture<'_, Supervision> {
-        let failed = |error: anyhow::Error| Supervision {
-            has_operator: true,
-            is_writable: false,
-            remedy: REMEDY,
-            findings: vec![Finding::new(
-                Level::Warning,
-                "Cannot read the RaftCluster",
-                format!("{error:#}."),
-            )],
-            backup: Some(Finding::new(Level::Plain, "Unknown", "")),
+        let failed = |error: anyhow::Error| {
+            let cause = format!("{error:#}.");
+            let problem = Finding::new(Level::Warning, "Cannot read the RaftCluster", cause);
+            let backup = Finding::new(Level::Plain, "Unknown", "");
+            supervision(false, vec![problem], Some(backup))
         };
         self.read()
             .map(move |read| read.unwrap_or_else(failed))

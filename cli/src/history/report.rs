@@ -1,5 +1,7 @@
 //! The result of `raftery history`, as JSON and as a table.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use raftery_backup::excerpt::Run;
 use raftery_client::Period;
@@ -13,7 +15,7 @@ pub(super) struct Report {
     backup: Option<String>,
     since: Option<Timestamp>,
     sources: Vec<Span>,
-    periods: Vec<Row>,
+    pub(super) periods: Vec<Row>,
 }
 
 /// Consecutive revisions that come from one source.
@@ -35,9 +37,9 @@ pub(super) enum Source {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Row {
+pub(super) struct Row {
     first_revision: i64,
-    last_revision: i64,
+    pub(super) last_revision: i64,
     from: Option<Timestamp>,
     until: Option<Timestamp>,
     created: u64,
@@ -46,8 +48,10 @@ struct Row {
     common_prefix: String,
     mass_delete: bool,
     lost_puts: bool,
-    rewind_revision: i64,
+    pub(super) rewind_revision: i64,
     rewind_command: String,
+    /// The number of keys that the command would bring back, if they were counted.
+    pub(super) rewind_keys: Option<u64>,
 }
 
 impl Span {
@@ -103,7 +107,12 @@ impl Report {
             mass_delete: it.is_mass_delete,
             lost_puts: it.is_mass_delete && it.has_lost_puts,
             rewind_revision: it.rewind_revision(),
-            rewind_command: format!("{rewind} --revision {}", it.rewind_revision()),
+            rewind_command: format!(
+                "{rewind} --revision {} --deleted-until {}",
+                it.rewind_revision(),
+                it.last_revision
+            ),
+            rewind_keys: None,
         };
         Self {
             backup,
@@ -111,6 +120,38 @@ impl Report {
             sources,
             periods: periods.iter().map(row).collect(),
         }
+    }
+
+    /// Returns the positions of the rows whose command is printed, the largest delete first.
+    pub(super) fn offers(&self) -> Vec<usize> {
+        let rows = &self.periods;
+        let only_deletes = |it: &Row| it.deleted > 0 && it.created + it.updated == 0;
+        let newest = rows.iter().rposition(only_deletes);
+        let is_burst = |it: &Row| {
+            it.mass_delete
+                || (it.deleted > 1 && (it.first_revision == it.last_revision || only_deletes(it)))
+        };
+        let is_offered = |at: &usize| is_burst(&rows[*at]) || Some(*at) == newest;
+        let mut offers = Vec::from_iter((0..rows.len()).filter(is_offered));
+        if offers.is_empty() {
+            offers.extend(rows.iter().rposition(|it| it.deleted > 0));
+        }
+        offers.sort_by_key(|at| Reverse(rows[*at].deleted));
+        offers
+    }
+
+    /// Returns the newest offer that may have deleted the keys of this row again. A rewind skips
+    /// keys that exist, so the values of the first command would stay.
+    fn later_delete(&self, at: usize, offers: &[usize]) -> Option<&Row> {
+        let (rows, own) = (&self.periods, &self.periods[at].common_prefix);
+        let overlaps =
+            |it: &Row| it.common_prefix.starts_with(own) || own.starts_with(&it.common_prefix);
+        let created = (at..rows.len()).find(|at| rows[*at].created > 0 && overlaps(&rows[*at]))?;
+        let later = offers.iter().filter(|it| **it > at && **it >= created);
+        later
+            .filter(|it| overlaps(&rows[**it]))
+            .max()
+            .map(|it| &rows[*it])
     }
 
     pub(super) fn table(&self) -> String {
@@ -130,23 +171,20 @@ impl Report {
         let since = self
             .since
             .map(|it| format!("The list begins at {it:.0}. Use --since to see earlier changes."));
-        parts.push(
-            Vec::from_iter(
-                since
-                    .into_iter()
-                    .chain(self.sources.iter().map(|it| self.describe(it))),
-            )
-            .join("\n"),
-        );
-        let mut deletes = Vec::from_iter(self.periods.iter().filter(|it| it.mass_delete));
-        if deletes.is_empty() {
-            deletes.extend(
-                self.periods
-                    .iter()
-                    .rfind(|it| it.deleted > 0 && it.created + it.updated == 0),
-            );
+        let mut notes = Vec::from_iter(since);
+        notes.extend(self.sources.iter().map(|it| self.describe(it)));
+        parts.push(notes.join("\n"));
+        let offers = self.offers();
+        for &at in &offers {
+            let (row, later) = (&self.periods[at], self.later_delete(at, &offers));
+            let order = later.filter(|_| row.rewind_keys != Some(0)).map(|it| {
+                format!(
+                    "\nSome of them may have been deleted again by revision {}. Undo that delete first to get their newest values.",
+                    it.last_revision
+                )
+            });
+            parts.push(row.advice() + &order.unwrap_or_default());
         }
-        parts.extend(deletes.into_iter().map(Row::advice));
         if self.may_begin_within_delete() {
             parts.push("The first mass delete may have begun before this list. Its earlier keys need an earlier --revision.".to_owned());
         }
@@ -199,16 +237,29 @@ impl Row {
     }
 
     fn advice(&self) -> String {
+        let (after, last) = (self.rewind_revision, self.last_revision);
+        let keys = count(self.deleted, "key");
+        let deletes = match self.first_revision {
+            first if first == last => format!("{keys} deleted in revision {last}"),
+            first => format!("{keys} deleted in revisions {first} to {last}"),
+        };
+        let skips = format!(
+            "A rewind skips keys that had a lease, exist again, or did not exist at revision {after}."
+        );
+        let (share, skips) = match self.rewind_keys {
+            Some(0) => return format!("None of the {deletes} would return. {skips}"),
+            Some(keys) if keys == self.deleted => ("the".to_owned(), String::new()),
+            Some(keys) => (format!("{keys} of the"), format!("\n{skips}")),
+            None => ("up to".to_owned(), format!("\n{skips}")),
+        };
         let warning = match self.lost_puts {
             true => {
-                "\nSome of these keys were written after that revision. Their last values need a later --revision."
+                "\nSome of these keys were written in between. Their last values need a later --revision."
             }
             false => "",
         };
         format!(
-            "To bring back the {} deleted after revision {}, run:\n  {}{warning}",
-            count(self.deleted, "key"),
-            self.rewind_revision,
+            "To bring back {share} {deletes}, run:\n  {}{skips}{warning}",
             self.rewind_command
         )
     }
@@ -218,6 +269,53 @@ impl Row {
 mod tests {
     use super::Source::{Backup, Cluster, Missing};
     use super::*;
+
+    /// Each row has its prefix, created keys and deleted keys, and two revisions.
+    fn table_of(rows: &[(&'static str, u64, u64)]) -> String {
+        let periods = rows
+            .iter()
+            .zip(1..)
+            .map(|(&(prefix, created, deleted), n)| Period {
+                first_revision: 10 * n - 1,
+                last_revision: 10 * n,
+                created,
+                deleted,
+                common_prefix: prefix.into(),
+                ..Period::default()
+            });
+        Report::new(None, None, Vec::new(), &Vec::from_iter(periods), "rewind").table()
+    }
+
+    #[test]
+    fn an_offer_of_older_values_names_the_later_delete() {
+        for (created, deleted, warnings) in [("/t/", "/t/", 1), ("/u/", "/t/", 0), ("/", "/u/", 0)]
+        {
+            let table = table_of(&[("/t/", 0, 12), (created, 12, 0), (deleted, 0, 12)]);
+            let found = table.matches("deleted again by revision 30").count();
+            assert_eq!(found, warnings, "{table}");
+        }
+    }
+
+    #[test]
+    fn a_delete_among_writes_is_offered_if_no_other_is() {
+        let table = table_of(&[("/n/", 1, 2)]);
+        assert!(table.contains("--deleted-until 10"), "{table}");
+    }
+
+    #[test]
+    fn a_burst_hides_no_gradual_or_newest_delete() {
+        // Each row has its number of revisions, created keys and deleted keys.
+        let rows = [(1, 0, 3), (1, 0, 1), (9, 5, 4), (5, 0, 5), (1, 0, 1)];
+        let periods = rows.map(|(last_revision, created, deleted)| Period {
+            first_revision: 1,
+            last_revision,
+            created,
+            deleted,
+            ..Period::default()
+        });
+        let report = Report::new(None, None, Vec::new(), &periods, "rewind");
+        assert_eq!(report.offers(), [3, 0, 4]);
+    }
 
     #[test]
     fn the_cluster_fills_the_gaps_of_the_backup() {

@@ -18,11 +18,8 @@ pub(super) async fn read(
 ) -> Result<(Story, String)> {
     let mut rows = async |from: u64, limit: usize| {
         let query = format!("from={from}&limit={limit}");
-        anyhow::Ok(
-            within(REQUEST_TIMEOUT, get_page(&mut connection, &query))
-                .await?
-                .rows,
-        )
+        let page = within(REQUEST_TIMEOUT, get_page(&mut connection, &query)).await?;
+        anyhow::Ok(page.rows)
     };
     progress.wait("Searching the ledger");
     let (mut first, mut beyond) = (head.oldest_index, head.last_index + 1);

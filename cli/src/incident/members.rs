@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use futures::future::join_all;
 use raftery_behaviour::MemberId;
-use raftery_client::{Endpoint, HttpConnection, TlsFiles, describe, is_denial};
+use raftery_client::{Endpoint, HttpConnection, describe, is_denial};
 use raftery_console::Cluster;
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{
@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 
 use super::dossier::{Content, Dossier};
 use super::{ledger, redact};
+use crate::args::NodeArgs;
 use crate::cluster::findings;
 use crate::cluster::supervised::SupervisedCluster;
 use crate::node::{get_page, within};
@@ -26,7 +27,7 @@ use crate::progress::Progress;
 const PART_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) enum Members {
-    Endpoints(Rc<dyn Cluster>, TlsFiles),
+    Endpoints(Rc<dyn Cluster>, NodeArgs),
     Pods(Rc<SupervisedCluster>),
 }
 
@@ -153,11 +154,8 @@ impl Members {
     async fn view(&self, address: &str) -> Result<MemberResponse> {
         let cluster = self.cluster();
         let ask = async |channel| InsightClient::new(channel).member(MemberRequest {}).await;
-        let answer = cluster
-            .connect(address)
-            .await?
-            .call_as(cluster.user(), ask)
-            .await;
+        let mut connection = cluster.connect(address).await?;
+        let answer = connection.call_as(cluster.user(), ask).await;
         Ok(answer.map_err(|status| explain(&status))?.into_inner())
     }
 
@@ -200,8 +198,8 @@ impl Members {
 
     async fn http(&self, address: &str) -> Result<HttpConnection> {
         match self {
-            Self::Endpoints(_, files) => {
-                let endpoint = Endpoint::parse(address, files)?;
+            Self::Endpoints(_, node) => {
+                let endpoint = node.endpoint_at(address)?;
                 HttpConnection::open(endpoint.dial().await?, &endpoint).await
             }
             Self::Pods(pods) => {

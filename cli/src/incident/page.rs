@@ -17,8 +17,8 @@ const HOUR_MS: u64 = 3_600_000;
 /// A member keeps its samples and its ledger for this long.
 const KEPT_MS: u64 = 12 * HOUR_MS;
 
-pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor, program: &'static str) -> String {
-    let screen = &mut Screen::new(program, &KubeArgs::default());
+pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor) -> String {
+    let screen = &mut Screen::new(&KubeArgs::default());
     let version = env!("CARGO_PKG_VERSION");
     screen.paragraph("", &format!("Incident report for {}", dossier.title));
     let range = format!("{} to {}", date(dossier.from_ms), date(dossier.now_ms));
@@ -30,7 +30,8 @@ pub(super) fn first_page(dossier: &Dossier, redactor: &Redactor, program: &'stat
     if let Some(overview) = &dossier.overview {
         heading("CURRENT STATUS", screen);
         // Wrapping would part a secret from the name by which it is found.
-        findings::status_with(overview, |text| redactor.text(text), screen);
+        findings::summary(overview, |text| redactor.text(text), screen);
+        findings::details(overview, |text| redactor.text(text), screen);
     }
     let moments = timeline::moments(dossier, redactor);
     unhealthy::show(dossier, &moments, screen);

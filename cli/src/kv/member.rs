@@ -4,16 +4,15 @@ use anyhow::{Result, bail, ensure};
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
-    MemberPromoteRequest, MemberRemoveRequest, ResponseHeader,
+    MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, ResponseHeader,
 };
 
 use super::client::{Client, request};
 use super::failure::MANAGED_ADVICE;
 use super::json;
-use super::printer::Printer;
+use super::printer::{Outcome, print_outcome};
 use crate::args::{Consistency, MemberCommand, WriteOut};
-use crate::output::{format_table, printable, printable_lines};
-use crate::progress::Progress;
+use crate::output::{format_table, printable};
 
 const HEADINGS: [&str; 6] = [
     "ID",
@@ -24,33 +23,21 @@ const HEADINGS: [&str; 6] = [
     "IS LEARNER",
 ];
 
-/// A response of the Cluster service, and its text.
-struct Outcome {
-    header: Option<ResponseHeader>,
-    added: Option<Member>,
-    members: Vec<Member>,
-    text: String,
-}
-
-pub(crate) async fn run(command: &MemberCommand, program: &'static str) -> Result<()> {
+pub(crate) async fn run(command: &MemberCommand) -> Result<()> {
     let args = command.client();
     // If the cluster is reached through endpoints, its members refuse the change.
     ensure!(
         args.cluster.is_none() || matches!(command, MemberCommand::List { .. }),
         "the operator manages the membership of a RaftCluster\n{MANAGED_ADVICE}"
     );
-    let printer = Printer::new(args)?;
-    let outcome = Progress::logging(async |progress| {
-        send(command, &mut Client::find(args, program, progress).await?).await
-    });
-    let it = outcome.await?;
-    printer.print(
-        || json::members(it.header, it.added.as_ref(), &it.members, args.hex),
-        |out| writeln!(out, "{}", printable_lines(&it.text)),
-    )
+    print_outcome(args, async |client| send(command, client).await).await
 }
 
-async fn send(command: &MemberCommand, client: &mut Client) -> Result<Outcome> {
+async fn send(command: &MemberCommand, client: &Client) -> Result<Outcome> {
+    let id_of = async |name: &str| {
+        let all = list(client, Consistency::Linearizable).await?;
+        find(&all.members, name)
+    };
     let (header, added, members, text) = match command {
         MemberCommand::Add {
             name,
@@ -68,45 +55,44 @@ async fn send(command: &MemberCommand, client: &mut Client) -> Result<Outcome> {
             (response.header, response.member, response.members, text)
         }
         MemberCommand::Remove(args) => {
-            let all = list(client, Consistency::Linearizable).await?.members;
-            let id = find(&all, &args.member)?;
+            let id = id_of(&args.member).await?;
             let remove = MemberRemoveRequest { id };
             let send = async |it| ClusterClient::new(it).member_remove(remove).await;
             let response = client.write("remove the member", send).await?.into_inner();
             let text = describe_change(id, "removed from", response.header);
             (response.header, None, response.members, text)
         }
+        MemberCommand::Update { peer_urls, args } => {
+            let (id, peer_ur_ls) = (id_of(&args.member).await?, peer_urls.clone());
+            let update = MemberUpdateRequest { id, peer_ur_ls };
+            let send = async |it| ClusterClient::new(it).member_update(update.clone()).await;
+            let response = client.write("update the member", send).await?.into_inner();
+            let text = describe_change(id, "updated in", response.header);
+            (response.header, None, response.members, text)
+        }
         MemberCommand::Promote(args) => {
-            let all = list(client, Consistency::Linearizable).await?.members;
-            let id = find(&all, &args.member)?;
+            let id = id_of(&args.member).await?;
             let promote = MemberPromoteRequest { id };
             let send = async |it| ClusterClient::new(it).member_promote(promote).await;
             let response = client.write("promote the member", send).await?.into_inner();
             let text = describe_change(id, "promoted in", response.header);
             (response.header, None, response.members, text)
         }
-        MemberCommand::List {
-            consistency,
-            client: args,
-        } => {
+        MemberCommand::List { consistency, .. } => {
             let response = list(client, *consistency).await?;
             let rows = response.members.iter().map(row);
-            let text = match args.output == WriteOut::Table {
+            let text = match command.client().output == WriteOut::Table {
                 true => format_table(&HEADINGS, rows).trim_end().to_owned(),
                 false => Vec::from_iter(rows.map(|it| it.join(", "))).join("\n"),
             };
             (response.header, None, response.members, text)
         }
     };
-    Ok(Outcome {
-        header,
-        added,
-        members,
-        text,
-    })
+    let json = json::members(header, added.as_ref(), &members, command.client().hex);
+    Ok((json, text))
 }
 
-async fn list(client: &mut Client, consistency: Consistency) -> Result<MemberListResponse> {
+async fn list(client: &Client, consistency: Consistency) -> Result<MemberListResponse> {
     let linearizable = consistency == Consistency::Linearizable;
     let send = async |channel| {
         let list = request(MemberListRequest { linearizable }, consistency);

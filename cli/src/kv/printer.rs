@@ -7,9 +7,14 @@ use raftery_console::text::is_control;
 use raftery_proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, WatchResponse};
 use raftery_proto::mvccpb::KeyValue;
 
+use super::client::Client;
 use super::json;
 use crate::args::{ClientArgs, GetArgs, WriteOut};
-use crate::output::{escape_controls, escape_key};
+use crate::output::{escape_controls, escape_key, printable_lines};
+use crate::progress::Progress;
+
+/// The result of a command, as JSON and as text.
+pub(super) type Outcome = (String, String);
 
 /// Create it before the request is sent, so that a wrong combination of flags changes nothing.
 pub(super) struct Printer {
@@ -88,7 +93,7 @@ impl Printer {
     }
 
     /// Prints one response, and flushes it.
-    pub(super) fn print(
+    fn print(
         &self,
         json: impl FnOnce() -> String,
         text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -144,6 +149,17 @@ impl Printer {
         ];
         (fields.iter()).try_for_each(|(name, value)| writeln!(out, "\"{name}\" : {value}"))
     }
+}
+
+/// Connects to the cluster, and prints the result of `work`.
+pub(super) async fn print_outcome(
+    args: &ClientArgs,
+    work: impl AsyncFnOnce(&Client) -> Result<Outcome>,
+) -> Result<()> {
+    let printer = Printer::new(args)?;
+    let outcome = Progress::logging(async |shown| work(&Client::find(args, shown).await?).await);
+    let (json, text) = outcome.await?;
+    printer.print(|| json, |out| writeln!(out, "{}", printable_lines(&text)))
 }
 
 /// Escapes binary data, and text that could control the terminal.

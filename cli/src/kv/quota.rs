@@ -5,19 +5,21 @@ use std::os::unix::ffi::OsStrExt;
 
 use anyhow::{Result, ensure};
 use raftery_client::Authorized;
+use raftery_console::Quota;
 use raftery_console::text::unescape_key;
 use raftery_proto::etcdserverpb::StatusRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use raftery_proto::insight::MemberRequest;
+use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::quotas::quotas_client::QuotasClient;
 use raftery_proto::quotas::{DeleteRequest, ListRequest, PrefixUsage, Report, Rule, RuleUsage};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::client::Client;
-use super::printer::Printer;
+use super::printer::{Outcome, print_outcome};
 use crate::args::{QuotaCommand, QuotaSetArgs};
-use crate::output::{count, escape_key, format_bytes, format_table, printable_lines};
-use crate::progress::Progress;
+use crate::output::{count, escape_key, format_bytes, format_table, slash_warning};
 
 const HEADINGS: [&str; 7] = [
     "RULE", "PREFIX", "SIZE", "MAX SIZE", "KEYS", "MAX KEYS", "USED",
@@ -25,29 +27,21 @@ const HEADINGS: [&str; 7] = [
 
 /// Live data above this share of the cluster's quota leaves too little history to compact.
 const OVERCOMMITTED_PERCENT: u64 = 80;
+/// A key of 24 bytes with an empty value counts this much in a quota, and takes about this much memory.
+const SHORT_KEY_BYTES: u64 = 88;
+const KEY_MEMORY_BYTES: u64 = 170;
 
-/// The result as JSON and as text.
-type Outcome = (Value, String);
-
-pub(crate) async fn run(command: &QuotaCommand, program: &'static str) -> Result<()> {
+pub(crate) async fn run(command: &QuotaCommand) -> Result<()> {
     let args = command.client();
     // If the cluster is reached through endpoints, its members refuse the change.
     ensure!(
         args.cluster.is_none() || matches!(command, QuotaCommand::List { .. }),
         "the operator manages the quotas of a RaftCluster\nChange spec.quotas with `kubectl edit raftcluster`."
     );
-    let printer = Printer::new(args)?;
-    let outcome = Progress::logging(async |progress| {
-        send(command, &mut Client::find(args, program, progress).await?).await
-    });
-    let (json, text) = outcome.await?;
-    printer.print(
-        || json.to_string(),
-        |out| writeln!(out, "{}", printable_lines(&text)),
-    )
+    print_outcome(args, async |client| send(command, client).await).await
 }
 
-async fn send(command: &QuotaCommand, client: &mut Client) -> Result<Outcome> {
+async fn send(command: &QuotaCommand, client: &Client) -> Result<Outcome> {
     match command {
         QuotaCommand::Set(args) => set(args, client).await,
         QuotaCommand::List { prefix, limit, .. } => {
@@ -59,70 +53,86 @@ async fn send(command: &QuotaCommand, client: &mut Client) -> Result<Outcome> {
             let send = async |it| quotas(it).list(request.clone()).await.map_err(explain);
             let report = client.read("list the quotas", send).await?.into_inner();
             let rules = Value::from_iter(report.rules.iter().map(usage_json));
-            Ok((
-                json!({"enabled": report.is_enabled, "rules": rules}),
-                table(&report),
-            ))
+            let json = json!({"enabled": report.is_enabled, "rules": rules});
+            Ok((json.to_string(), table(&report)))
         }
         QuotaCommand::Delete { name, .. } => {
             let request = DeleteRequest { name: name.clone() };
             let send = async |it| quotas(it).delete(request.clone()).await.map_err(explain);
             client.write("delete the quota", send).await?;
-            Ok((json!({"name": name}), format!("Quota {name} deleted")))
+            let text = format!("Quota {name} deleted");
+            Ok((json!({"name": name}).to_string(), text))
         }
     }
 }
 
-async fn set(args: &QuotaSetArgs, client: &mut Client) -> Result<Outcome> {
-    let rule = Rule {
-        name: args.name.clone(),
-        prefix: unescape_key(args.prefix.as_bytes()).into(),
-        each: args.each,
-        bytes_max: args.size,
-        keys_max: args.keys,
-    };
+async fn set(args: &QuotaSetArgs, client: &Client) -> Result<Outcome> {
+    let is_named = |it: &RuleUsage| it.rule.as_ref().is_some_and(|it| it.name == args.name);
     let replace = async |it: Authorized| {
-        let old = usage_of(&rule.name, it.clone()).await;
+        let rules = all_rules(it.clone()).await;
+        let old = rules.iter().flatten().find(|usage| is_named(usage));
+        let old = old.and_then(|it| it.rule.clone());
+        let mut rule = match (&args.prefix, &old) {
+            (Some(prefix), _) => Rule {
+                name: args.name.clone(),
+                prefix: unescape_key(prefix.as_bytes()).into(),
+                each: args.each,
+                ..Rule::default()
+            },
+            (None, Some(old)) => old.clone(),
+            (None, None) => {
+                let message = "this user sees no rule of that name, and a new rule needs --prefix";
+                return rules.and(Err(Status::not_found(message)));
+            }
+        };
+        (rule.bytes_max, rule.keys_max) =
+            (args.size.or(rule.bytes_max), args.keys.or(rule.keys_max));
         quotas(it).set(rule.clone()).await.map_err(explain)?;
-        Ok(old.and_then(|it| it.rule))
+        Ok((old, rule))
     };
-    let old = client.write("set the quota", replace).await?;
+    let (old, rule) = client.write("set the quota", replace).await?;
     // The rule is set, so a failure of these reads only costs the warnings.
     let inspect = async |it: Authorized| {
-        let usage = usage_of(&rule.name, it.clone()).await;
+        let rules = all_rules(it.clone()).await.unwrap_or_default();
+        let member = InsightClient::new(it.clone())
+            .member(MemberRequest {})
+            .await;
+        let memory = member.ok().and_then(|it| it.into_inner().stored_memory);
         let status = MaintenanceClient::new(it).status(StatusRequest {}).await;
-        Ok((usage, status.map_or(0, |it| it.get_ref().db_size_quota)))
+        Ok((
+            rules,
+            memory,
+            status.map_or(0, |it| it.get_ref().db_size_quota),
+        ))
     };
-    let (usage, cluster_bytes) = client.try_members(inspect).await.unwrap_or_default();
+    let (rules, memory, cluster_bytes) = client.try_members(inspect).await.unwrap_or_default();
     let warnings = [
         old.and_then(|old| replacement_warning(&old, &rule)),
         prefix_warning(&rule),
         size_warning(&rule, cluster_bytes.try_into().unwrap_or(0)),
-        usage.and_then(|usage| usage_warning(&rule, &usage)),
+        memory.and_then(|it| memory_warning(&rules, it.bytes_max)),
+        (rules.into_iter().find(is_named)).and_then(|usage| usage_warning(&rule, &usage)),
     ];
     for warning in warnings.into_iter().flatten() {
         writeln!(io::stderr(), "Warning: {warning}")?;
     }
-    Ok((
-        rule_json(&rule),
-        format!("Quota {} limits {}", rule.name, describe(&rule)),
-    ))
+    let text = format!("Quota {} limits {}", rule.name, describe(&rule));
+    Ok((rule_json(&rule).to_string(), text))
 }
 
-/// Returns a rule with its fullest prefix, unless the rule is missing or the request fails.
-async fn usage_of(name: &str, channel: Authorized) -> Option<RuleUsage> {
+/// Returns each rule with its fullest prefix.
+async fn all_rules(channel: Authorized) -> Result<Vec<RuleUsage>, Status> {
     let request = ListRequest {
         limit: 1,
         ..ListRequest::default()
     };
-    let report = quotas(channel).list(request).await.ok()?.into_inner();
-    let has_name = |it: &RuleUsage| it.rule.as_ref().is_some_and(|it| it.name == name);
-    report.rules.into_iter().find(has_name)
+    let report = quotas(channel).list(request).await;
+    report.map(|it| it.into_inner().rules).map_err(explain)
 }
 
 fn describe(rule: &Rule) -> String {
     let limits = [
-        rule.bytes_max.map(size),
+        rule.bytes_max.map(format_bytes),
         rule.keys_max.map(|it| count(it, "key")),
     ];
     let limits = Vec::from_iter(limits.into_iter().flatten()).join(" and ");
@@ -144,16 +154,12 @@ fn replacement_warning(old: &Rule, new: &Rule) -> Option<String> {
 
 fn prefix_warning(rule: &Rule) -> Option<String> {
     let prefix = escape_key(&rule.prefix);
-    if rule.prefix.ends_with(b"/") {
-        None
-    } else if rule.each {
+    if rule.each && !rule.prefix.ends_with(b"/") {
         Some(format!(
             "all keys below {prefix}/ share one quota. To limit each of its children, end the prefix with a slash."
         ))
     } else {
-        rule.prefix.contains(&b'/').then(|| {
-            format!("keys below {prefix}2/ also count. To limit only {prefix}/, end the prefix with a slash.")
-        })
+        slash_warning(&rule.prefix)
     }
 }
 
@@ -163,7 +169,28 @@ fn size_warning(rule: &Rule, cluster_bytes: u64) -> Option<String> {
     (cluster_bytes > 0 && rule.bytes_max? > safe_bytes).then(|| {
         format!(
             "the cluster's quota is {}, so one prefix can still fill it. Keep the sum of all sizes below 70 % of that.",
-            size(cluster_bytes)
+            format_bytes(cluster_bytes)
+        )
+    })
+}
+
+/// Counts the present children of a rule with `each`, and no rule below another. A `memory_bytes` of 0 means no limit.
+fn memory_warning(usages: &[RuleUsage], memory_bytes: u64) -> Option<String> {
+    let rules = || (usages.iter()).filter_map(|it| Some((it.rule.as_ref()?, it.prefix_count)));
+    let is_nested = |rule: &Rule| {
+        rules()
+            .any(|(outer, _)| outer.prefix != rule.prefix && rule.prefix.starts_with(&outer.prefix))
+    };
+    let mut allowed = 0_u64;
+    for (rule, prefixes) in rules().filter(|it| !is_nested(it.0)) {
+        let by_size = rule.bytes_max.map(|it| it / SHORT_KEY_BYTES);
+        let keys = by_size.into_iter().chain(rule.keys_max).min().unwrap_or(0);
+        allowed = allowed.saturating_add(keys.saturating_mul(prefixes.max(1)));
+    }
+    let held = memory_bytes / KEY_MEMORY_BYTES;
+    (memory_bytes > 0 && allowed > held).then(|| {
+        format!(
+            "the rules allow {allowed} keys, but the members' memory holds about {held}. Limit them with --keys, or raise the memory limit."
         )
     })
 }
@@ -180,7 +207,7 @@ fn usage_warning(rule: &Rule, usage: &RuleUsage) -> Option<String> {
         format!(
             "{} already holds {} in {}, so it accepts no new keys.",
             escape_key(&used.prefix),
-            size(used.bytes),
+            format_bytes(used.bytes),
             count(used.keys, "key")
         )
     })
@@ -211,10 +238,14 @@ fn table(report: &Report) -> String {
     let (mut rows, mut notes) = (Vec::new(), Vec::new());
     for usage in &report.rules {
         let rule = usage.rule.clone().unwrap_or_default();
+        let quota = Quota::from(usage.clone());
         if rule.each || usage.prefixes.is_empty() {
-            rows.push(row(&rule, None));
+            rows.push(row(&rule, None, None));
         }
-        rows.extend(usage.prefixes.iter().map(|it| row(&rule, Some(it))));
+        let fills = quota.fullest.iter().map(|it| quota.format_fill(it));
+        rows.extend(
+            (usage.prefixes.iter().zip(fills)).map(|(it, fill)| row(&rule, Some(it), Some(fill))),
+        );
         let (name, shown, all) = (&rule.name, usage.prefixes.len() as u64, usage.prefix_count);
         if shown < all {
             notes.push(format!(
@@ -229,32 +260,18 @@ fn table(report: &Report) -> String {
 }
 
 /// Without `used`, the row describes the rule itself.
-fn row(rule: &Rule, used: Option<&PrefixUsage>) -> Vec<String> {
+fn row(rule: &Rule, used: Option<&PrefixUsage>, fill: Option<String>) -> Vec<String> {
     let own = || escape_key(&rule.prefix) + if rule.each { " (each)" } else { "" };
     let cells = [
         Some(rule.name.clone()),
         Some(used.map_or_else(own, |it| escape_key(&it.prefix))),
-        used.map(|it| size(it.bytes)),
-        rule.bytes_max.map(size),
+        used.map(|it| format_bytes(it.bytes)),
+        rule.bytes_max.map(format_bytes),
         used.map(|it| it.keys.to_string()),
         rule.keys_max.map(|it| it.to_string()),
-        used.map(|it| fill(rule, it)),
+        fill,
     ];
     cells.map(|it| it.unwrap_or_else(|| "-".to_owned())).into()
-}
-
-/// Rounds down, so that only a full prefix shows 100 %.
-fn fill(rule: &Rule, used: &PrefixUsage) -> String {
-    if rule.bytes_max == Some(0) || rule.keys_max == Some(0) {
-        return "blocked".to_owned();
-    }
-    let percent = |used: u64, max: Option<u64>| max.map_or(0, |max| used.saturating_mul(100) / max);
-    let percent = percent(used.bytes, rule.bytes_max).max(percent(used.keys, rule.keys_max));
-    format!("{percent}%")
-}
-
-fn size(bytes: u64) -> String {
-    format_bytes(bytes.try_into().unwrap_or(i64::MAX))
 }
 
 /// Programs read this: fields may be added, but never renamed or removed.

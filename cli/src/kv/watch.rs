@@ -1,10 +1,11 @@
 //! `raftery watch`: prints each event once, also across the failure of a member.
 
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, stream};
-use raftery_client::{Authorized, describe, is_denial};
+use raftery_client::{Authorized, Selection, describe, is_denial, is_transient};
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use raftery_proto::etcdserverpb::{
@@ -32,7 +33,6 @@ pub(super) async fn run(
     args: &WatchArgs,
     key: Vec<u8>,
     range_end: Vec<u8>,
-    program: &'static str,
     progress: &Progress,
 ) -> Result<()> {
     ensure!(
@@ -40,8 +40,10 @@ pub(super) async fn run(
         "watch does not run a command for each event; pipe the output of `watch -w json` into your script"
     );
     let printer = Printer::new(&args.client)?;
-    let mut client = Client::find(&args.client, program, progress).await?;
+    let client = Client::find(&args.client, progress).await?;
     let mut position = Position::new(args.rev.unwrap_or(0));
+    let mut unwarned =
+        (args.range.prefix).then(|| Selection::of_prefix(args.range.start.as_bytes()));
     let mut create = WatchCreateRequest {
         key: key.into(),
         range_end: range_end.into(),
@@ -63,7 +65,7 @@ pub(super) async fn run(
             }
             Err(status) => return Err(failure::explain("watch the keys", &status)),
         };
-        let name = client.member_name();
+        let name = client.session.member_name();
         if known.is_some() {
             let revision = position.next_revision;
             progress.note(&format!("Resumed on {name} at revision {revision}."));
@@ -73,17 +75,25 @@ pub(super) async fn run(
             let response = match next(&mut responses).await {
                 Ok(response) => response,
                 // A new login replaces an expired token.
-                Err(status) if failure::is_transient(&status) || is_denial(&status) => {
+                Err(status) if is_transient(&status) || is_denial(&status) => {
                     break describe(&status);
                 }
                 Err(status) => return Err(failure::explain("continue the watch", &status)),
             };
             if let Some(response) = position.accept(response)? {
+                if let Some(selection) = &unwarned {
+                    let pairs = response.events.iter().flat_map(|it| &it.kv);
+                    pairs.for_each(|it| selection.note(&it.key));
+                    if let Some(warning) = selection.neighbour_warning() {
+                        progress.note(&warning);
+                        unwarned = None;
+                    }
+                }
                 printer.watch(&response)?;
             }
         };
         progress.note(&format!("The watch on {name} was interrupted: {cause}"));
-        client.leave_member();
+        client.session.leave_member();
         sleep(RESUME_AFTER).await;
     }
 }
@@ -117,10 +127,7 @@ async fn next(responses: &mut Streaming<WatchResponse>) -> Result<WatchResponse,
     match responses.message().await? {
         None => Err(Status::unavailable("the member has closed the stream")),
         Some(it) if it.canceled && it.compact_revision == 0 => {
-            Err(match it.cancel_reason.contains("too many requests") {
-                true => Status::unavailable(it.cancel_reason),
-                false => Status::aborted(it.cancel_reason),
-            })
+            Err(Status::aborted(it.cancel_reason))
         }
         Some(response) => Ok(response),
     }

@@ -2,7 +2,6 @@
 //! `_id` has its own column.
 
 use mongodb::bson::{Bson, Document};
-use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::Value;
 
 use crate::args::Table;
@@ -48,7 +47,6 @@ const INTERVAL_COLUMNS: [&str; 26] = [
     "heartbeat_interval_ms",
     "election_timeout_ms",
 ];
-const HASH_COLUMNS: [&str; 1] = ["hash"];
 
 /// Returns the names of a table's columns, in order.
 pub(super) fn column_names(table: Table) -> Vec<&'static str> {
@@ -56,12 +54,7 @@ pub(super) fn column_names(table: Table) -> Vec<&'static str> {
         Table::Rewards => &REWARD_COLUMNS[..],
         Table::Intervals => &INTERVAL_COLUMNS,
     };
-    HEADER_COLUMNS
-        .iter()
-        .chain(specific)
-        .chain(&HASH_COLUMNS)
-        .copied()
-        .collect()
+    [&HEADER_COLUMNS[..], specific, &["hash"]].concat()
 }
 
 /// Returns the field of a document that belongs in a column, or `None` if the cell is empty.
@@ -91,21 +84,5 @@ pub(super) fn format_csv_cell(cell: &Value) -> String {
         }
         Value::String(text) => text.clone(),
         other => other.to_string(),
-    }
-}
-
-/// A row as a JSON object, with the fields in the order of the columns.
-pub(super) struct JsonRow<'a> {
-    pub(super) columns: &'a [&'a str],
-    pub(super) cells: &'a [Value],
-}
-
-impl Serialize for JsonRow<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(self.columns.len()))?;
-        for (name, cell) in self.columns.iter().zip(self.cells) {
-            map.serialize_entry(name, cell)?;
-        }
-        map.end()
     }
 }

@@ -1,6 +1,7 @@
 //! The measurements behind a verdict, as a sentence with units.
 
 use raftery_behaviour::Reason;
+use raftery_console::format_duration as micros;
 
 use crate::output::count;
 
@@ -80,16 +81,6 @@ fn millis(millis: u64) -> String {
     micros(millis.saturating_mul(1_000))
 }
 
-fn micros(micros: u64) -> String {
-    let millis = micros as f64 / 1_000.0;
-    match micros {
-        0..1_000 => format!("{millis:.2} ms"),
-        1_000..10_000 => format!("{millis:.1} ms"),
-        10_000..1_000_000 => format!("{millis:.0} ms"),
-        1_000_000.. => format!("{:.1} s", millis / 1_000.0),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,11 +95,11 @@ mod tests {
         for (reason, sentence) in [
             (
                 links(2, 2),
-                "Both peer links are slow; a fast one takes 0.35 ms",
+                "Both peer links are slow; a fast one takes 0.4 ms",
             ),
             (
                 links(3, 4),
-                "3 of 4 peer links are slow; a fast one takes 0.35 ms",
+                "3 of 4 peer links are slow; a fast one takes 0.4 ms",
             ),
             (
                 Reason::SlowDisk {

@@ -2,38 +2,32 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use mongodb::bson::Document;
 use raftery_export::documents;
 use raftery_ledger::LedgerRow;
+use serde::Serializer;
 
-use super::columns::{JsonRow, column_names, format_csv_cell, row_cells};
+use super::columns::{column_names, format_csv_cell, row_cells};
 use super::parquet_file::ParquetFile;
-use crate::args::{Format, Table};
+use crate::args::{Format, LedgerExportArgs, Table};
 use crate::node::{LedgerReader, Node};
 
-pub(super) async fn run(
-    node: &Node,
-    format: Format,
-    table: Table,
-    from_index: u64,
-    file: Option<&Path>,
-) -> Result<()> {
+pub(super) async fn run(node: &Node, args: &LedgerExportArgs) -> Result<()> {
     ensure!(
-        format != Format::Parquet || file.is_some() || !io::stdout().is_terminal(),
+        args.format != Format::Parquet || args.file.is_some() || !io::stdout().is_terminal(),
         "Parquet is binary and is not written to a terminal; set --file, or redirect the output"
     );
-    let out: Box<dyn Write + Send> = match file {
+    let out: Box<dyn Write + Send> = match &args.file {
         Some(path) => {
             let file = File::create(path);
             Box::new(file.with_context(|| format!("cannot create {}", path.display()))?)
         }
         None => Box::new(io::stdout()),
     };
-    let mut writer = TableWriter::new(format, table, BufWriter::new(out))?;
-    let mut reader = LedgerReader::new(node, from_index);
+    let mut writer = TableWriter::new(args.format, args.table, BufWriter::new(out))?;
+    let mut reader = LedgerReader::new(node, args.from);
     while let Some((page, rows)) = reader.next_page().await? {
         writer.write(&page.lineage, &rows)?;
     }
@@ -77,12 +71,10 @@ impl<W: Write + Send> TableWriter<W> {
         match &mut self.encoder {
             Encoder::Jsonl(out) => {
                 for document in documents {
-                    let object = JsonRow {
-                        columns: &columns,
-                        cells: &row_cells(&columns, &document),
-                    };
+                    let fields = columns.iter().zip(row_cells(&columns, &document));
+                    let mut json = serde_json::Serializer::new(&mut *out);
                     // Converts to an I/O error, by which `main` recognizes a closed pipe.
-                    serde_json::to_writer(&mut *out, &object).map_err(io::Error::from)?;
+                    json.collect_map(fields).map_err(io::Error::from)?;
                     out.write_all(b"\n")?;
                 }
             }

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use raftery_behaviour::MemberId;
-use raftery_export::{Archive, ExportError, MongodbTls, REWARDS_COLLECTION};
+use raftery_console::Mongodb;
+use raftery_export::{Archive, ExportError, REWARDS_COLLECTION};
 use raftery_ledger::{LedgerPage, LedgerRow, MemberJson};
 
 use super::display_name;
-use crate::args::LedgerArchiveArgs;
+use crate::args::MongodbArgs;
 use crate::node::{LedgerReader, Node};
 
 /// Shorter words such as `c` or `db1` are names, unless a known member has that ID.
@@ -38,20 +39,15 @@ pub(super) struct Selection {
 }
 
 impl<'a> History<'a> {
-    pub(super) async fn open(node: &'a Node, args: LedgerArchiveArgs) -> Result<Self> {
+    pub(super) async fn open(node: &'a Node, args: MongodbArgs) -> Result<Self> {
         let mut history = Self {
             node,
             archive: None,
             page: node.newest_batches(0).await?,
-            former: node.former_members().to_vec(),
+            former: node.former_members.clone(),
         };
-        let Some(uri_file) = args.mongodb_uri_file else {
+        let Some(Mongodb { uri_file, tls }) = args.into_settings() else {
             return Ok(history);
-        };
-        let tls = MongodbTls {
-            is_required: false,
-            ca_file: args.mongodb_ca_file,
-            cert_key_file: args.mongodb_cert_key_file,
         };
         let archive = Archive::connect_from_file(&uri_file, &tls, &history.page.lineage).await?;
         // This reports a wrong password, which the next query could not tell from a missing permission.

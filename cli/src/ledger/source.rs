@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow, ensure};
 use raftery_client::{Endpoint, Purpose, TlsFiles};
 
-use crate::args::{LedgerArgs, LedgerTarget};
+use crate::args::{LedgerArgs, LedgerTarget, program};
 use crate::cluster::pods::Pods;
 use crate::node::Node;
 use crate::progress::Progress;
@@ -13,16 +13,12 @@ use crate::target::{self, Addresses};
 /// that release forward no other.
 const METRICS_PORT: u16 = 2381;
 
-pub(super) async fn find(
-    args: &LedgerArgs,
-    program: &'static str,
-    progress: &Progress,
-) -> Result<Node> {
+pub(super) async fn find(args: &LedgerArgs, progress: &Progress) -> Result<Node> {
     progress.wait("Connecting");
     let LedgerTarget { cluster, kube } = args.command.target();
     let (name, ref node) = target::take_address(cluster.as_deref(), &args.node)?;
     let in_kubernetes = async {
-        let pods = Pods::find(name, kube, node, Purpose::Snapshot, program, progress).await?;
+        let pods = Pods::find(name, kube, node, Purpose::Snapshot, progress).await?;
         Node::find(Addresses::Pods(Box::new(pods))).await
     };
     if target::names_raft_cluster(name, kube, node)? {
@@ -34,9 +30,9 @@ pub(super) async fn find(
     );
     let is_named = target::names_endpoints(node);
     let endpoints = with_metrics_ports(target::endpoints(node)?, is_named)?;
-    match Node::find(Addresses::Endpoints(endpoints)).await {
+    match Node::find(Addresses::Endpoints(endpoints, target::ADVICE)).await {
         // This machine comes first, because scripts forward a port to it and then name nothing.
-        Err(local) if !is_named && program != "raftery" => in_kubernetes
+        Err(local) if !is_named && program() != "raftery" => in_kubernetes
             .await
             .map_err(|error| anyhow!("{local:#}\n{error:#}")),
         found => found,

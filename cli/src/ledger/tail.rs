@@ -13,6 +13,15 @@ use crate::output;
 
 /// How often `--follow` asks for new batches.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const HEADINGS: [&str; 7] = [
+    "AT",
+    "INDEX",
+    "TERM/WINDOW",
+    "MEMBER",
+    "POINTS",
+    "REASON",
+    "DETAILS",
+];
 
 pub(super) async fn run(
     mut history: History<'_>,
@@ -32,7 +41,7 @@ pub(super) async fn run(
     );
     let (rows, next_index) = past_rows(&history, &selection, args).await?;
     if output == Output::Table {
-        writeln!(io::stdout().lock(), "{}", format_heading())?;
+        writeln!(io::stdout().lock(), "{}", format_line(HEADINGS))?;
     }
     for row in &rows {
         print_row(output, &history, row)?;
@@ -142,18 +151,6 @@ fn format_line(cells: [&str; 7]) -> String {
         "{at:<24}  {index:>9}  {window:>12}  {member:<16}  {points:>6}  {reason:<21}  {details}"
     );
     output::printable_lines(line.trim_end())
-}
-
-fn format_heading() -> String {
-    format_line([
-        "AT",
-        "INDEX",
-        "TERM/WINDOW",
-        "MEMBER",
-        "POINTS",
-        "REASON",
-        "DETAILS",
-    ])
 }
 
 fn format_verdicts(history: &History<'_>, row: &RowJson) -> String {

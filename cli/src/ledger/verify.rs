@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 
 use anyhow::Result;
 use mongodb::bson::{Bson, Document};
+use raftery_console::Mongodb;
 use raftery_export::{
-    Archive, COLLECTIONS, Expiry, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION,
-    as_schema_2, documents, has_valid_hash,
+    Archive, COLLECTIONS, Expiry, INTERVALS_COLLECTION, REWARDS_COLLECTION, as_schema_2, documents,
+    has_valid_hash,
 };
 use raftery_ledger::{ChainHash, Gap, LedgerRow};
 use serde::Serialize;
@@ -47,16 +47,11 @@ enum Difference {
     /// The hash of a batch does not match the batch and the hash before it.
     BrokenChain { index: u64 },
     /// MongoDB lacks a document of an exported batch.
-    Missing {
-        collection: &'static str,
-        index: u64,
-        ordinal: u64,
-    },
+    Missing(Place),
     /// A document differs from the one that its batch produces.
     Changed {
-        collection: &'static str,
-        index: u64,
-        ordinal: u64,
+        #[serde(flatten)]
+        place: Place,
         #[serde(flatten, serialize_with = "renamed::has_valid_hash")]
         has_valid_hash: bool,
     },
@@ -67,6 +62,21 @@ enum Difference {
     },
 }
 
+/// The collection of a document, and its position in the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct Place {
+    collection: &'static str,
+    index: u64,
+    ordinal: u64,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (index, ordinal) = (self.index, self.ordinal);
+        write!(f, "{}: index {index}, ordinal {ordinal}", self.collection)
+    }
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -74,24 +84,13 @@ impl fmt::Display for Difference {
                 f,
                 "broken chain: the hash of the batch at index {index} does not match the batch before it"
             ),
-            Self::Missing {
-                collection,
-                index,
-                ordinal,
-            } => {
-                write!(
-                    f,
-                    "missing in {collection}: index {index}, ordinal {ordinal}"
-                )
-            }
+            Self::Missing(place) => write!(f, "missing in {place}"),
             Self::Changed {
-                collection,
-                index,
-                ordinal,
+                place,
                 has_valid_hash,
             } => write!(
                 f,
-                "changed in {collection}: index {index}, ordinal {ordinal} ({})",
+                "changed in {place} ({})",
                 if *has_valid_hash {
                     "its own hash is valid, so it was written for a different batch"
                 } else {
@@ -108,14 +107,10 @@ impl fmt::Display for Difference {
     }
 }
 
-pub(super) async fn run(
-    node: &Node,
-    output: Output,
-    uri_file: &Path,
-    tls: &MongodbTls,
-) -> Result<bool> {
+pub(super) async fn run(node: &Node, output: Output, mongodb: &Mongodb) -> Result<bool> {
     let page = node.newest_batches(0).await?;
-    let archive = Archive::connect_from_file(uri_file, tls, &page.lineage).await?;
+    let archive =
+        Archive::connect_from_file(&mongodb.uri_file, &mongodb.tls, &page.lineage).await?;
     let mut result = Verification {
         lineage: page.lineage,
         // Read the export cursor only once: batches that are exported from now on may or may not be
@@ -200,6 +195,11 @@ struct Comparison {
 impl ExpectedDocuments<'_> {
     fn compare(&self, found: &[Document]) -> Comparison {
         let collection = self.collection;
+        let place = |(index, ordinal)| Place {
+            collection,
+            index,
+            ordinal,
+        };
         let mut compared = Comparison::default();
         let mut missing = self.documents();
         for document in found {
@@ -210,10 +210,8 @@ impl ExpectedDocuments<'_> {
                 {
                     compared.matching += 1;
                 }
-                Some(((index, ordinal), _)) => compared.differences.push(Difference::Changed {
-                    collection,
-                    index,
-                    ordinal,
+                Some((position, _)) => compared.differences.push(Difference::Changed {
+                    place: place(position),
                     has_valid_hash: has_valid_hash(document),
                 }),
                 None => {
@@ -231,11 +229,8 @@ impl ExpectedDocuments<'_> {
             if self.expiry.covers(index, at_unix_ms) {
                 compared.expired += 1;
             } else if index <= self.exported_index {
-                compared.differences.push(Difference::Missing {
-                    collection,
-                    index,
-                    ordinal,
-                });
+                let place = place((index, ordinal));
+                compared.differences.push(Difference::Missing(place));
             }
         }
         compared
@@ -292,10 +287,7 @@ fn format_verification(result: &Verification) -> String {
         ));
     }
     lines.extend(result.differences.iter().map(ToString::to_string));
-    lines.push(match result.differences.len() {
-        0 => "0 differences".to_owned(),
-        count => format!("{count} differences"),
-    });
+    lines.push(format!("{} differences", result.differences.len()));
     lines.join("\n")
 }
 

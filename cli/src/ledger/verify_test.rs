@@ -42,6 +42,14 @@ fn stored(rows: &[LedgerRow]) -> Vec<Document> {
         .collect()
 }
 
+fn place(index: u64) -> Place {
+    Place {
+        collection: REWARDS_COLLECTION,
+        index,
+        ordinal: 0,
+    }
+}
+
 fn compare(
     rows: &[LedgerRow],
     found: &[Document],
@@ -67,12 +75,13 @@ fn exported_documents_must_exist_and_later_ones_may() {
     let all = compare(&rows, &stored(&rows), 12, 0);
     assert_eq!((all.matching, all.differences.len()), (5, 0));
     let none = compare(&rows, &[], 12, 0);
-    let missing = |index| Difference::Missing {
-        collection: REWARDS_COLLECTION,
-        index,
-        ordinal: 0,
-    };
+    let missing = |index| Difference::Missing(place(index));
     assert_eq!(none.differences, [missing(10), missing(11), missing(12)]);
+    let json = serde_json::to_string(&missing(10)).unwrap();
+    assert_eq!(
+        json,
+        r#"{"what":"missing","collection":"rewards","index":10,"ordinal":0}"#
+    );
 }
 
 #[test]
@@ -100,9 +109,7 @@ fn changed_documents_and_foreign_ones_are_distinguished() {
     found.push(doc! { "_id": { "lineage": LINEAGE, "index": 11_i64, "ordinal": 7_i64 } });
     let differences = compare(&rows, &found, 12, 0).differences;
     let changed = |index, has_valid_hash| Difference::Changed {
-        collection: REWARDS_COLLECTION,
-        index,
-        ordinal: 0,
+        place: place(index),
         has_valid_hash,
     };
     assert_eq!(differences[..2], [changed(10, false), changed(11, true)]);

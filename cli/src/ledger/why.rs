@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use jiff::Timestamp;
-use raftery_behaviour::{MemberId, Scoring, Verdict, share_kept};
+use raftery_behaviour::{MemberId, Scoring, share_kept};
 use raftery_ledger::{
     Ledger, LedgerRow, MemberJson, RETAINED_BATCHES_MAX, StandingJson, VerdictJson,
 };
@@ -12,7 +11,8 @@ use serde::Serialize;
 
 use super::history::{History, Selection, time_range};
 use super::{display_name, evidence};
-use crate::args::Output;
+use crate::args::{LedgerWhyArgs, Output};
+use crate::node::Node;
 use crate::{output, renamed};
 
 /// The explanation of a member's score, as it is printed.
@@ -33,7 +33,7 @@ struct Explanation {
 }
 
 /// All verdicts with the same reason.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 struct ReasonSum {
     reason: String,
     windows: u64,
@@ -62,13 +62,9 @@ struct VerdictStreak {
     points_now: f64,
 }
 
-pub(super) async fn run(
-    history: &History<'_>,
-    output: Output,
-    name_or_id: &str,
-    until: Option<Timestamp>,
-    limit: usize,
-) -> Result<()> {
+pub(super) async fn run(node: &Node, output: Output, args: LedgerWhyArgs) -> Result<()> {
+    let history = History::open(node, args.archive).await?;
+    let (name_or_id, until) = (args.member.as_str(), args.until);
     let mut earlier = history.find_members(name_or_id)?;
     // At an earlier time, a predecessor may have had the name.
     let (id, mut rows) = loop {
@@ -119,7 +115,7 @@ pub(super) async fn run(
     );
     let mut explanation = explain_score(member, &rows, &page.scoring);
     explanation.is_former = current.is_none();
-    explanation.verdicts.truncate(limit);
+    explanation.verdicts.truncate(args.limit);
     output::print(output, &explanation, format_explanation)
 }
 
@@ -144,7 +140,12 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
     // Each streak of equal verdicts, with the value of `judged` at its oldest verdict so far.
     let mut streaks: Vec<(u64, VerdictStreak)> = Vec::new();
     for (row, scoring) in rows.iter().zip(scoring_by_row).rev() {
-        let verdicts = verdicts_on(row, member.id);
+        let verdicts = Vec::from_iter(
+            row.batch
+                .verdicts
+                .iter()
+                .filter(|it| it.member == member.id),
+        );
         if verdicts.is_empty() {
             continue;
         }
@@ -155,9 +156,7 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
                 .entry(verdict.reason.name())
                 .or_insert_with(|| ReasonSum {
                     reason: verdict.reason.name().to_owned(),
-                    windows: 0,
-                    points: 0,
-                    points_now: 0.0,
+                    ..ReasonSum::default()
                 });
             sum.windows += 1;
             sum.points += i64::from(verdict.points);
@@ -198,14 +197,6 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
         reasons,
         verdicts: streaks.into_iter().map(|(_, streak)| streak).collect(),
     }
-}
-
-fn verdicts_on(row: &LedgerRow, member: MemberId) -> Vec<&Verdict> {
-    row.batch
-        .verdicts
-        .iter()
-        .filter(|verdict| verdict.member == member)
-        .collect()
 }
 
 /// Returns the scoring settings that apply to each row: those in the row or in the last one before

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use futures::{StreamExt, TryStreamExt, stream};
-use raftery_client::{KeyRange, Selection, Session, describe, is_compacted, is_denial};
+use raftery_client::{
+    KeyRange, Selection, Session, describe, describe_denial, is_compacted, is_denial,
+};
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use raftery_proto::mvccpb::KeyValue;
@@ -21,11 +23,13 @@ const REQUESTS_AT_ONCE: usize = 4;
 /// A value has at most 11 MiB.
 const RESPONSE_BYTES_MAX: usize = VALUES_PER_REQUEST * (12 << 20);
 
+/// `wants` sees each selected key once, and decides whether `each` gets its value.
 pub(super) async fn read(
     session: &Session,
     selection: &Selection,
     revision: i64,
     progress: &Progress,
+    mut wants: impl FnMut(&[u8]) -> bool,
     mut each: impl FnMut(KeyValue) -> Result<()>,
 ) -> Result<()> {
     for KeyRange { key, range_end } in selection.ranges() {
@@ -46,7 +50,9 @@ pub(super) async fn read(
                 done,
                 done + page.count.unsigned_abs(),
             );
-            let runs = page.kvs.split(|pair| !selection.contains(&pair.key));
+            let runs = page
+                .kvs
+                .split(|it| !selection.contains(&it.key) || !wants(&it.key));
             let requests = runs
                 .flat_map(|run| run.chunks(VALUES_PER_REQUEST))
                 .map(|pairs| RangeRequest {
@@ -72,18 +78,13 @@ pub(super) async fn read(
 }
 
 pub(crate) fn explain(status: &Status) -> anyhow::Error {
-    let cause = describe(status);
     if is_denial(status) {
-        // The session's advice asks for the role root.
-        let cause = cause.split(". This needs").next().unwrap_or_default();
-        anyhow!(
-            "cannot read the keys: {cause}. Use --user, or --cert and --key, for a user who may read each whole prefix. \
-             The prefix of a pattern ends at its first wildcard"
-        )
+        let cause = describe_denial(status, "read each whole prefix");
+        anyhow!("cannot read the keys: {cause}. The prefix of a pattern ends at its first wildcard")
     } else if is_compacted(status) {
         anyhow!("the cluster was compacted while the keys were read; run the command again")
     } else {
-        anyhow!("cannot read the keys: {cause}")
+        anyhow!("cannot read the keys: {}", describe(status))
     }
 }
 

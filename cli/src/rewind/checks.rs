@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use anyhow::{Result, bail, ensure};
-use raftery_client::{Authorized, MESSAGE_BYTES_MAX, Session, is_denial};
+use raftery_client::{Authorized, Failure, MESSAGE_BYTES_MAX, Session, is_denial};
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{StatusRequest, TxnRequest};
 use raftery_proto::quotas::quotas_client::QuotasClient;
@@ -14,7 +14,7 @@ use raftery_proto::quotas::{ListRequest, Rule, RuleUsage};
 use tonic::{Code, Status};
 
 use super::key_state::Side;
-use super::plan::{Entry, Plan};
+use super::plan::{Entry, Plan, common_prefix};
 use super::requests::{
     OUTAGE_MAX, REQUEST_TIMEOUT, explain, guarded_write, is_too_large, operation, send,
 };
@@ -85,22 +85,13 @@ async fn check_space(session: &Session, plan: &Plan) -> Result<()> {
         needed.cast_signed() <= free || (status.db_size_quota <= 0 && !is_full),
         "the keys need {}, but the cluster's quota has only {} free. Raise it, or compact the history; a saved plan \
          does not need the history",
-        format_bytes(needed.cast_signed()),
+        format_bytes(needed),
         format_bytes(free)
     );
-    let mut prefix = entries[0].key.clone();
-    for entry in &entries {
-        prefix.truncate(
-            prefix
-                .iter()
-                .zip(&entry.key)
-                .take_while(|(a, b)| a == b)
-                .count(),
-        );
-    }
+    let prefix = common_prefix(&Vec::from_iter(entries.iter().map(|it| &it.key[..])));
     let list = async |channel| {
         let request = ListRequest {
-            prefix: prefix.clone(),
+            prefix: prefix.to_vec().into(),
             limit: 0,
         };
         let client = QuotasClient::new(channel);
@@ -111,7 +102,7 @@ async fn check_space(session: &Session, plan: &Plan) -> Result<()> {
     rules.iter().try_for_each(|it| check_quota(it, &entries))
 }
 
-/// Judges the writes in their order, as a member does: new keys may fill the quota, and growth 110 % of it.
+/// Judges the writes in their order: new keys may fill the quota, and growth 110 % of it. Any room beyond is for deletes.
 fn check_quota(usage: &RuleUsage, entries: &[&Entry]) -> Result<()> {
     let Some(rule) = &usage.rule else {
         return Ok(());
@@ -142,7 +133,7 @@ fn check_quota(usage: &RuleUsage, entries: &[&Entry]) -> Result<()> {
         bail!(
             "{} would grow to {} in {}, which exceeds the quota {}. Raise that quota, or delete other keys",
             escape_key(prefix),
-            format_bytes(bytes.cast_signed()),
+            format_bytes(bytes),
             count(keys, "key"),
             rule.name
         );
@@ -188,7 +179,7 @@ async fn mark_too_large(session: &Session, plan: &mut Plan) -> Result<()> {
         {
             Err(status) if is_too_large(&status) => entry.is_too_large = true,
             // The plan's deletes may free the space that the probe lacks.
-            Err(status) if !status.message().contains("space exceeded") => {
+            Err(status) if !Failure::of(&status).lacks_space() => {
                 return Err(explain(
                     &format!("write {}", escape_key(&entry.key)),
                     &status,

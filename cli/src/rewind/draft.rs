@@ -8,19 +8,24 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use raftery_client::{is_namespace_or_crd, is_terminating};
 use raftery_proto::mvccpb::KeyValue;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::format::{self, Change, Record, Summary};
 use super::key_state::{KeyState, Side};
-use super::plan::Plan;
+use super::plan::{Plan, Skip};
 
-/// The beginnings of Kubernetes' objects: in protobuf, encrypted, and custom resources.
-const KUBERNETES_PREFIXES: [&[u8]; 3] = [b"k8s\0", b"k8s:enc:", b"{\"apiVersion\":"];
-const NAMESPACE_PREFIX: &[u8] = b"k8s\0\n\x0f\n\x02v1\x12\tNamespace";
-const TERMINATING_PHASE: &[u8] = b"\n\x0bTerminating";
+/// The beginnings of Kubernetes' objects: in protobuf, encrypted, compressed, custom resources and their definitions.
+const KUBERNETES_PREFIXES: [&[u8]; 5] = [
+    b"k8s\0",
+    b"k8s:enc:",
+    b"\0k8s",
+    b"{\"apiVersion\":",
+    b"{\"kind\":\"CustomResourceDefinition\"",
+];
 
-/// Takes all past keys, and then all present ones.
+/// Takes all past keys, then any survivors, and then all present keys.
 pub(super) struct Draft {
     path: PathBuf,
     part: NamedTempFile,
@@ -28,12 +33,14 @@ pub(super) struct Draft {
     past_values: File,
     /// The past keys that have not been found in the present yet.
     past: BTreeMap<Vec<u8>, PastKey>,
+    skipped: Vec<(Skip, Vec<u8>)>,
     pub(super) summary: Summary,
 }
 
 struct PastKey {
     create_revision: i64,
     is_leased: bool,
+    is_survivor: bool,
     offset: u64,
     value_bytes: usize,
 }
@@ -63,6 +70,7 @@ impl Draft {
             is_exact,
             past_values,
             past: BTreeMap::new(),
+            skipped: Vec::new(),
             summary: Summary::default(),
         })
     }
@@ -71,19 +79,46 @@ impl Draft {
         let past = PastKey {
             create_revision: pair.create_revision,
             is_leased: pair.lease != 0,
+            is_survivor: false,
             offset: self.past_values.stream_position()?,
             value_bytes: pair.value.len(),
         };
-        if is_terminating_namespace(&pair.value) {
-            let key = Bytes::copy_from_slice(&pair.key);
-            self.summary.terminating_namespace = Some((key, pair.mod_revision));
-        }
         // A shared key would keep the whole response in memory.
         self.past.insert(pair.key.to_vec(), past);
         (self.past_values.write_all(&pair.value)).with_context(|| cannot_write(&self.path))
     }
 
+    /// Takes the past keys from another plan, whose goal must be the past.
+    pub(super) fn add_past_of(&mut self, source: &Plan) -> Result<()> {
+        self.summary.past_revision = source.summary.past_revision;
+        for (at, entry) in source.entries.iter().enumerate() {
+            if let Some(value) = source.goal_value(at)? {
+                self.add_past(&KeyValue {
+                    key: entry.key.clone(),
+                    create_revision: entry.create_revision,
+                    value,
+                    ..KeyValue::default()
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_past_keys(&self) -> bool {
+        !self.past.is_empty()
+    }
+
+    /// Takes a key that existed at `--deleted-until`. If it is missing now, it stays missing.
+    pub(super) fn add_survivor(&mut self, key: &[u8]) {
+        if let Some(past) = self.past.get_mut(key) {
+            past.is_survivor = true;
+        }
+    }
+
     pub(super) fn add_present(&mut self, pair: &KeyValue) -> Result<()> {
+        if is_namespace_or_crd(&pair.key) && is_terminating(&pair.value) {
+            self.summary.terminating_namespace = Some((pair.key.clone(), pair.mod_revision));
+        }
         let past = self.past.remove(&pair.key[..]);
         self.compare(pair.key.clone(), past.as_ref(), Some(pair))
     }
@@ -96,10 +131,9 @@ impl Draft {
         self.append(&Record::Summary(summary))?;
         let (file, part) = self.part.into_parts();
         let plan = Plan::load(file, &self.path, Side::Past);
-        Ok((
-            plan.with_context(|| cannot_write(&self.path))?,
-            Unsaved(part),
-        ))
+        let mut plan = plan.with_context(|| cannot_write(&self.path))?;
+        plan.skipped = self.skipped;
+        Ok((plan, Unsaved(part)))
     }
 
     fn compare(
@@ -113,15 +147,19 @@ impl Draft {
         if values[0] == values[1] {
             return Ok(());
         }
-        if past.is_some_and(|it| it.is_leased) || present.is_some_and(|it| it.lease != 0) {
-            self.summary.leased_keys += 1;
-            return Ok(());
-        }
-        if present.is_some() && !self.is_exact {
-            match past {
-                Some(_) => self.summary.changed_keys += 1,
-                None => self.summary.new_keys += 1,
-            }
+        let skip = match (past, present) {
+            (Some(past), None) if past.is_survivor => Some(Skip::DeletedLater),
+            (Some(past), _) if past.is_leased => Some(Skip::Leased),
+            (_, Some(present)) if present.lease != 0 => Some(Skip::Leased),
+            (Some(_), Some(_)) if !self.is_exact => Some(Skip::Changed),
+            (None, Some(_)) if !self.is_exact => Some(Skip::New),
+            _ => None,
+        };
+        if let Some(skip) = skip {
+            self.summary.leased_keys += u64::from(skip == Skip::Leased);
+            self.summary.changed_keys += u64::from(skip == Skip::Changed);
+            self.summary.new_keys += u64::from(skip == Skip::New);
+            self.skipped.push((skip, key.to_vec()));
             return Ok(());
         }
         let is_object = |value: &Bytes| KUBERNETES_PREFIXES.iter().any(|it| value.starts_with(it));
@@ -155,11 +193,6 @@ impl Unsaved {
         let synced = named.and_then(|()| File::open(path.with_file_name("."))?.sync_all());
         synced.with_context(|| cannot_write(path))
     }
-}
-
-fn is_terminating_namespace(value: &[u8]) -> bool {
-    value.starts_with(NAMESPACE_PREFIX)
-        && (value.windows(TERMINATING_PHASE.len())).any(|it| it == TERMINATING_PHASE)
 }
 
 fn cannot_write(path: &Path) -> String {

@@ -56,7 +56,7 @@ pub(super) struct Summary {
     pub(super) changed_keys: u64,
     pub(super) new_keys: u64,
     pub(super) has_kubernetes_objects: bool,
-    /// The key of a namespace that Kubernetes was already deleting at the past revision, and its `mod_revision`.
+    /// The key of a namespace or CRD that Kubernetes was deleting at the preview, and its `mod_revision`.
     pub(super) terminating_namespace: Option<(Bytes, i64)>,
 }
 

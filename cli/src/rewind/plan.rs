@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use raftery_client::Selection;
 
 use super::format::{self, Change, Record, Summary};
 use super::key_state::{KeyState, Side};
@@ -25,6 +26,17 @@ pub(super) struct Plan {
     pub(super) goal: Side,
     pub(super) replayed_revision: i64,
     pub(super) is_undo_started: bool,
+    /// The keys that differ, but have no entry. The file does not store them.
+    pub(super) skipped: Vec<(Skip, Vec<u8>)>,
+}
+
+/// The reason for which a plan leaves a key as it is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Skip {
+    Leased,
+    Changed,
+    New,
+    DeletedLater,
 }
 
 pub(super) struct Entry {
@@ -32,7 +44,7 @@ pub(super) struct Entry {
     pub(super) state: KeyState,
     /// The cluster refuses the write, or its undo, because of its size. Each run checks this again.
     pub(super) is_too_large: bool,
-    create_revision: i64,
+    pub(super) create_revision: i64,
     value_bytes: [Option<usize>; 2],
     offset: u64,
 }
@@ -47,6 +59,10 @@ impl Entry {
             value_bytes: change.values.map(|value| value.map(|it| it.len())),
             offset,
         }
+    }
+
+    pub(super) fn exists_on(&self, side: Side) -> bool {
+        self.value_bytes[side as usize].is_some()
     }
 
     /// Returns the size of the value before and after the next write.
@@ -93,6 +109,7 @@ impl Plan {
             replayed_revision: summary.preview_revision,
             summary,
             is_undo_started: false,
+            skipped: Vec::new(),
         };
         while let Some((record, next)) = format::read(&plan.file, plan.end, length)? {
             plan.apply(&record)?;
@@ -100,6 +117,10 @@ impl Plan {
         }
         plan.file.set_len(plan.end)?;
         Ok(plan)
+    }
+
+    pub(super) fn selection(&self) -> Result<Selection> {
+        Selection::new(self.summary.prefixes.clone(), &self.summary.patterns)
     }
 
     pub(super) fn position(&self, key: &[u8]) -> Option<usize> {
@@ -130,6 +151,15 @@ impl Plan {
             bail!("{}: another process has changed it", cannot_read());
         };
         Ok([state.side, state.side.other()].map(|side| change.values[side as usize].take()))
+    }
+
+    pub(super) fn goal_value(&self, at: usize) -> Result<Option<Bytes>> {
+        let [before, after] = self.values(at)?;
+        Ok(if self.entries[at].state.side == self.goal {
+            before
+        } else {
+            after
+        })
     }
 
     pub(super) fn set_state(&mut self, at: usize, state: KeyState) -> Result<()> {
@@ -186,4 +216,10 @@ fn write_order(entries: &[Entry], goal: Side) -> Vec<usize> {
         order.reverse();
     }
     order
+}
+
+/// There must be at least one key.
+pub(super) fn common_prefix<'a>(keys: &[&'a [u8]]) -> &'a [u8] {
+    let shared = |key: &&[u8]| key.iter().zip(keys[0]).take_while(|(a, b)| a == b).count();
+    &keys[0][..keys.iter().map(shared).min().unwrap_or(0)]
 }

@@ -35,7 +35,7 @@ pub(super) async fn catch_up(
     plan: &mut Plan,
     progress: &Progress,
 ) -> Result<()> {
-    let selection = Selection::new(plan.summary.prefixes.clone(), &plan.summary.patterns)?;
+    let selection = plan.selection()?;
     let mut compactions = 0;
     let (revisions, found) = loop {
         let revisions = verify_cluster(session, plan, &selection).await?;

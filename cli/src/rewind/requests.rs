@@ -1,11 +1,10 @@
 //! The requests of a rewind.
 
-use std::error::Error;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use raftery_client::{Authorized, MESSAGE_BYTES_MAX, describe, is_denial};
+use raftery_client::{Authorized, Failure, MESSAGE_BYTES_MAX, describe, describe_denial};
 use raftery_proto::QUOTA_TRAILER;
 use raftery_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use raftery_proto::etcdserverpb::kv_client::KvClient;
@@ -14,7 +13,7 @@ use raftery_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
 use raftery_proto::mvccpb::KeyValue;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Longer than the members' own timeout, so that a write has usually ended before it is repeated.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -53,20 +52,8 @@ pub(super) fn operation(key: Bytes, value: Option<Bytes>) -> RequestOp {
     }
 }
 
-/// A session would repeat a request that has failed for space or size, so these errors get another code.
 pub(super) async fn send(channel: Authorized, txn: &TxnRequest) -> Result<TxnResponse, Status> {
-    match KvClient::new(channel).txn(txn.clone()).await {
-        Ok(response) => Ok(response.into_inner()),
-        Err(status)
-            if status.code() == Code::ResourceExhausted
-                && status.source().is_none()
-                && !status.message().contains("too many requests") =>
-        {
-            let (code, trailers) = (Code::FailedPrecondition, status.metadata().clone());
-            Err(Status::with_metadata(code, status.message(), trailers))
-        }
-        Err(status) => Err(status),
-    }
+    Ok(KvClient::new(channel).txn(txn.clone()).await?.into_inner())
 }
 
 /// Reads one key at a revision. A missing key is returned like the event of a delete in that revision.
@@ -89,24 +76,17 @@ pub(super) async fn get_at(
 }
 
 pub(super) fn is_too_large(status: &Status) -> bool {
-    let texts = ["too large", "larger than max", "too many operations"];
-    texts.iter().any(|it| status.message().contains(it))
-}
-
-pub(super) fn refusing_quota(status: &Status) -> Option<&str> {
-    status.metadata().get(QUOTA_TRAILER)?.to_str().ok()
+    Failure::of(status) == Failure::TooLarge
 }
 
 /// The error begins with "cannot", which `what` continues.
 pub(super) fn explain(what: &str, status: &Status) -> anyhow::Error {
-    let mut cause = describe(status);
-    if is_denial(status) && status.message().contains("role root") {
-        // The session's advice is for commands that need root.
-        cause.truncate(cause.find(". This needs").unwrap_or(cause.len()));
-        cause += ". Use --user, or --cert and --key, for a user who may read and write the selected keys";
-    } else if let Some(rule) = refusing_quota(status) {
+    let (failure, mut cause) = (Failure::of(status), describe(status));
+    if failure.is_denial() {
+        cause = describe_denial(status, "read and write the selected keys");
+    } else if let Some(Ok(rule)) = status.metadata().get(QUOTA_TRAILER).map(|it| it.to_str()) {
         cause += &format!(". The quota {rule} is full; raise it, or delete keys below its prefix");
-    } else if cause.contains("database space exceeded") {
+    } else if failure.lacks_space() {
         cause += ". The cluster is full; `raftery status` shows how to free space";
     }
     anyhow!("cannot {what}: {cause}")

@@ -78,10 +78,8 @@ impl Writer<'_> {
 
     /// Returns the failure if another attempt may succeed.
     async fn attempt(&mut self, at: usize) -> Result<Option<anyhow::Error>> {
-        let (key, state) = (
-            self.plan.entries[at].key.clone(),
-            self.plan.entries[at].state,
-        );
+        let entry = &self.plan.entries[at];
+        let (key, state) = (entry.key.clone(), entry.state);
         let [_, value] = self.plan.values(at)?;
         let is_put = value.is_some();
         let txn = guarded_write(&key, state.expected_mod_revision(), value);

@@ -1,6 +1,5 @@
 //! `raftery snapshot save`.
 
-use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -8,7 +7,7 @@ use raftery_client::{Connection, Download, Members, Purpose, User, describe, sna
 use tonic::{Code, Status};
 
 use crate::args::SnapshotSaveArgs;
-use crate::output::{format_bytes, printable};
+use crate::output::{format_bytes, say};
 use crate::part_file::PartFile;
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
@@ -23,33 +22,25 @@ enum Failure {
     File(anyhow::Error),
 }
 
-pub(super) async fn run(args: &SnapshotSaveArgs, program: &'static str) -> Result<()> {
+pub(crate) async fn run(args: &SnapshotSaveArgs) -> Result<()> {
     ensure!(
         args.target.cluster()?.is_some() || args.member.is_none(),
         "--member needs a RaftCluster; without Kubernetes, pass the member's client URL as --endpoint"
     );
     let user = login::user(&args.target.login)?;
-    let summary = Progress::during(async |progress| {
-        signals::cancelling(save(args, user, program, progress)).await
-    });
+    let summary =
+        Progress::during(async |progress| signals::cancelling(save(args, user, progress)).await);
     let summary = summary
         .await
         .with_context(|| format!("cannot save {}", args.target.file().display()))?;
-    Ok(writeln!(io::stdout(), "{}", printable(&summary))?)
+    say(&summary)
 }
 
-async fn save(
-    SnapshotSaveArgs {
-        member,
-        target: args,
-    }: &SnapshotSaveArgs,
-    user: Option<User>,
-    program: &'static str,
-    progress: &Progress,
-) -> Result<String> {
-    let mut file = PartFile::create(args.file())?;
-    let mut target = Target::find(args, user, Purpose::Snapshot, program, progress).await?;
-    if let Some(member) = member {
+async fn save(args: &SnapshotSaveArgs, user: Option<User>, progress: &Progress) -> Result<String> {
+    let path = args.target.file();
+    let mut file = PartFile::create(path)?;
+    let mut target = Target::find(&args.target, user, Purpose::Snapshot, progress).await?;
+    if let Some(member) = &args.member {
         target.keep_only(member).await?;
     }
     let mut untried = Vec::from_iter(0..target.count());
@@ -81,8 +72,8 @@ async fn save(
     let revision = received.revision.map(|at| format!(" at revision {at}"));
     Ok(format!(
         "Saved {}: {}{} from {name}.",
-        args.file().display(),
-        format_bytes(received.done_bytes as i64),
+        path.display(),
+        format_bytes(received.done_bytes),
         revision.unwrap_or_default(),
     ))
 }
@@ -111,11 +102,10 @@ async fn download(
 }
 
 fn explain(status: &Status) -> Failure {
-    let cause = describe(status);
     Failure::Member(match status.code() {
         Code::Unimplemented => {
             "it sends no snapshots; Raftery does from version 0.5.0 on".to_owned()
         }
-        _ => cause,
+        _ => describe(status),
     })
 }

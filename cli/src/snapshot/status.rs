@@ -52,7 +52,7 @@ struct Tally {
     prefixes: BTreeMap<Vec<u8>, Prefix>,
 }
 
-pub(super) async fn run(args: &SnapshotStatusArgs) -> Result<()> {
+pub(crate) async fn run(args: &SnapshotStatusArgs) -> Result<()> {
     let report = Progress::during(async |progress| read(args, progress)).await;
     let report = report.with_context(|| format!("cannot use {}", args.file.display()))?;
     output::print(args.output, &report, |report| table(report, args.limit))
@@ -68,13 +68,11 @@ fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
     );
     let total = file.file_bytes();
     file.verify_checksum(|done| progress.report("Checking", Unit::Bytes, done, total))?;
-    let (mut tally, mut done) = (
-        Tally {
-            depth: args.depth,
-            ..Tally::default()
-        },
-        0,
-    );
+    let mut tally = Tally {
+        depth: args.depth,
+        ..Tally::default()
+    };
+    let mut done = 0;
     for record in file.records() {
         let record = record?;
         tally.add(&record);
@@ -145,7 +143,6 @@ fn prefix(key: &[u8], depth: usize) -> &[u8] {
 }
 
 fn table(report: &Report, limit: usize) -> String {
-    let size = |bytes: u64| format_bytes(bytes as i64);
     let compacted = report.compact_revision.map(|at| at.to_string());
     let checksum = if report.has_checksum {
         "correct"
@@ -167,7 +164,7 @@ fn table(report: &Report, limit: usize) -> String {
         ("Users:", report.users.to_string()),
         ("Roles:", report.roles.to_string()),
         ("Authentication:", authentication.to_owned()),
-        ("Size:", size(report.total_size)),
+        ("Size:", format_bytes(report.total_size)),
         ("SHA-256:", checksum.to_owned()),
     ];
     let facts = String::from_iter(
@@ -194,8 +191,8 @@ fn table(report: &Report, limit: usize) -> String {
         vec![
             name.to_owned(),
             sums.keys.to_string(),
-            size(sums.bytes),
-            size(sums.bytes_with_history),
+            format_bytes(sums.bytes),
+            format_bytes(sums.bytes_with_history),
         ]
     });
     let headings = ["PREFIX", "KEYS", "SIZE", "WITH HISTORY"];

@@ -46,6 +46,8 @@ fn directory() -> Result<TempDir> {
 fn raftery(dir: &TempDir, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
     command.env_clear().env("ETCDCTL_ENDPOINTS", "127.0.0.1:1");
+    // A name in place of a URL must not lead to the Kubernetes cluster of whoever runs the tests.
+    command.env("KUBECONFIG", "/dev/null");
     command.current_dir(dir).args(line.split(' '));
     command.stdin(Stdio::null()).kill_on_drop(true);
     command

@@ -1,4 +1,4 @@
-//! Runs `raftery backup list NAME` through a stand-in for the API server and kubelet.
+//! Runs `raftery backup list`, `wait` and `choose` for a RaftCluster through a stand-in for the API server and kubelet.
 
 use std::process::Output;
 
@@ -17,8 +17,19 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::mock::{CLUSTERS, complaint, failure, printed, raftery, serve};
 
-/// Each message begins with its channel. Without any, the user may not run commands in pods.
 async fn list(name: &str, phase: &str, messages: &'static [&'static str]) -> Result<Output> {
+    let words = ["backup", "list", name, "-o", "json"];
+    run(&words, "list -o json", phase, messages).await
+}
+
+/// The pod must get the `remote` arguments. Each message begins with its channel. Without any, the user may not run
+/// commands in pods.
+async fn run(
+    words: &[&str],
+    remote: &'static str,
+    phase: &str,
+    messages: &'static [&'static str],
+) -> Result<Output> {
     let clusters = json!({"items": [
         {"metadata": {"name": "demo"}, "spec": {"backup": {"url": "s3://b/$a&b"}}},
         {"metadata": {"name": "bare"}},
@@ -38,7 +49,9 @@ async fn list(name: &str, phase: &str, messages: &'static [&'static str]) -> Res
                 .query()
                 .unwrap_or_default()
                 .replace("&command=", " "),
-            "container=backup&stdout=true&stderr=true /raftery backup list -o json -- s3://b/%24a%26b"
+            format!(
+                "container=backup&stdout=true&stderr=true /raftery backup {remote} -- s3://b/%24a%26b"
+            )
         );
         tokio::spawn(kubelet(request, messages));
         let headers = [
@@ -55,11 +68,7 @@ async fn list(name: &str, phase: &str, messages: &'static [&'static str]) -> Res
             get(Json(json!({"items": pods}))),
         )
         .route("/api/v1/namespaces/shop/pods/new/exec", get(exec));
-    raftery(
-        &serve(router).await?,
-        &["backup", "list", name, "-o", "json"],
-    )
-    .await
+    raftery(&serve(router).await?, words).await
 }
 
 async fn kubelet(request: Request, messages: &'static [&'static str]) -> Result<()> {
@@ -82,6 +91,26 @@ async fn the_backup_pod_lists_the_backup_of_a_raft_cluster() -> Result<()> {
     ];
     for name in ["demo", "raftcluster/demo"] {
         assert_eq!(printed(list(name, "Running", messages).await?)?, "{}\n");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_backup_pod_waits_and_chooses_for_a_raft_cluster() -> Result<()> {
+    let messages = &["\x01done\n", "\x03{\"status\":\"Success\"}"];
+    for (line, remote) in [
+        (
+            "backup wait --cluster demo --rev 7 --restorable",
+            "wait --timeout%3D60000ms --revision%3D7 --restorable",
+        ),
+        (
+            "backup choose --cluster demo --history 0002-00000000000000bb",
+            "choose --history%3D0002-00000000000000bb",
+        ),
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        let output = run(&words, remote, "Running", messages).await?;
+        assert_eq!(printed(output)?, "done\n");
     }
     Ok(())
 }

@@ -8,12 +8,13 @@ use axum::Router;
 use axum::routing::post;
 use raftery_proto::etcdserverpb::{MemberListResponse, PutResponse, RangeResponse};
 use raftery_proto::mvccpb::KeyValue;
+use raftery_tls::{Settings, Tls};
 use serde_json::json;
 use tokio::process::Command;
 use tonic::Code;
 
 use crate::member::{answer, sending, snapshot};
-use crate::mock::{certificates_for, complaint, printed, raftery_with, serve};
+use crate::mock::{certificates_for, complaint, printed, raftery_with, serve, serve_tls};
 use crate::port_forward::{SERVICE, api_server, secret, serve_member};
 
 /// Returns a member that has one key with this value, and counts the puts, which end with `code`.
@@ -120,5 +121,31 @@ async fn a_write_with_an_unknown_outcome_is_not_repeated() -> Result<()> {
         "OK\n"
     );
     assert_eq!(puts.load(Ordering::SeqCst), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_the_flag_skips_the_verification_of_certificates() -> Result<()> {
+    let (_, issued) = certificates_for("another-host")?;
+    let tls = Tls::new(Settings {
+        identity: Some((&issued).into()),
+        ..Settings::default()
+    })?;
+    let port = serve_tls(member("a", Code::Ok, &Arc::default()), tls).await?;
+    let get = format!("--endpoints 127.0.0.1:{port} get key");
+
+    let output = raftery(&format!("{get} --insecure-skip-tls-verify"))
+        .output()
+        .await?;
+    assert!(String::from_utf8_lossy(&output.stderr).contains("are not verified"));
+    assert_eq!(printed(output)?, "key\na\n");
+
+    let mut command = raftery(&format!("{get} --insecure-transport=false"));
+    command.env("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "true");
+    let error = complaint(command.output().await?)?;
+    assert!(
+        error.contains(&format!("https://127.0.0.1:{port}")),
+        "{error}"
+    );
     Ok(())
 }

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::routing::post;
 use raftery_proto::QUOTA_TRAILER;
 use raftery_proto::etcdserverpb::{MemberListResponse, StatusResponse};
+use raftery_proto::insight::{MemberResponse, StoredMemory};
 use raftery_proto::quotas::{ChangeResponse, PrefixUsage, Report, Rule, RuleUsage};
 use serde_json::Value;
 use tokio::process::Command;
@@ -39,6 +40,8 @@ async fn a_rule_is_understood_or_refused_with_the_cause() -> Result<()> {
     }
     for (line, code, cause) in [
         ("set a --prefix /a/", 2, "--size <SIZE>|--keys <N>"),
+        ("set a --keys 1", 1, "etcd or an older Raftery"),
+        ("set a --each --keys 1", 2, "--prefix"),
         ("set a --prefix= --keys 1", 2, "the prefix is empty"),
         ("set a --prefix /a/* --keys 1", 2, "--each"),
         ("set a --prefix /a/ --size 1,5G", 2, "such as 500Mi"),
@@ -98,12 +101,14 @@ async fn a_rule_that_may_be_a_slip_gets_a_warning() -> Result<()> {
     for (line, warning) in [
         ("a --prefix /a/ --keys 3 --size 700Mi", ""),
         ("counting --prefix /a/ --keys 3", ""),
+        ("a --size 1Mi", ""),
         ("empty --prefix /a/ --keys 3", "matches no keys"),
         ("a --prefix /a/ --keys 2", "/a/ already holds 1Ki in 2 keys"),
         ("a --prefix /a/ --keys 3 --size 500", "accepts no new keys"),
         ("a --prefix /a/ --size 1Mi", "which limited /a/ to 9 keys"),
         ("a --prefix /b/ --keys 3", "which limited /a/ to 9 keys"),
-        ("b --prefix /b --keys 3", "/b2/ also count"),
+        ("b --prefix /b --keys 3", "every key that begins with"),
+        ("b --prefix /b/job- --keys 3", ""),
         ("b --prefix /b --each --keys 3", "share one quota"),
         ("b --prefix /b/ --size 1Gi", "the cluster's quota is 1Gi"),
     ] {
@@ -116,6 +121,65 @@ async fn a_rule_that_may_be_a_slip_gets_a_warning() -> Result<()> {
         let warnings = usize::from(!warning.is_empty());
         assert_eq!(text.matches("Warning").count(), warnings, "{line}: {text}");
     }
+    let error = complaint(raftery(&url, "quota set b --keys 1").await?)?;
+    assert!(error.contains("a new rule needs --prefix"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn rules_for_more_keys_than_memory_get_a_warning() -> Result<()> {
+    let usage = |name: &str, prefix: &str, prefix_count| RuleUsage {
+        rule: Some(Rule {
+            name: name.into(),
+            prefix: prefix.to_owned().into(),
+            each: prefix_count > 1,
+            bytes_max: Some(88_000),
+            keys_max: Some(2_000),
+        }),
+        prefix_count,
+        ..RuleUsage::default()
+    };
+    for (keys_held, warns) in [(0, false), (3_999, true), (4_000, false)] {
+        let report = Report {
+            is_enabled: true,
+            rules: vec![
+                usage("a", "/a/", 3),
+                usage("nested", "/a/x/", 1),
+                usage("b", "/b/", 1),
+            ],
+        };
+        let view = MemberResponse {
+            stored_memory: Some(StoredMemory {
+                bytes_max: keys_held * 170,
+                ..StoredMemory::default()
+            }),
+            ..MemberResponse::default()
+        };
+        let list = async move || answer(&[report], Code::Ok);
+        let view = async move || answer(&[view], Code::Ok);
+        let set = async || answer(&[ChangeResponse {}], Code::Ok);
+        let member = old_member()
+            .route("/raftery.insight.v1.Insight/Member", post(view))
+            .route("/raftery.quotas.v1.Quotas/List", post(list))
+            .route("/raftery.quotas.v1.Quotas/Set", post(set));
+        let output = raftery(&serve(member).await?, "quota set b --keys 2000").await?;
+        let text = String::from_utf8(output.stderr)?;
+        assert!(output.status.success(), "{text}");
+        assert_eq!(text.contains("the rules allow 4000 keys"), warns, "{text}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_name_of_a_rule_cannot_make_a_refusal_transient() -> Result<()> {
+    let delete =
+        async || Status::not_found("no quota is named learners").into_http::<axum::body::Body>();
+    let url = serve(old_member().route("/raftery.quotas.v1.Quotas/Delete", post(delete))).await?;
+    let error = complaint(raftery(&url, "quota delete learners").await?)?;
+    assert!(
+        error.contains("cannot delete the quota: no quota"),
+        "{error}"
+    );
     Ok(())
 }
 

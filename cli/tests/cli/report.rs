@@ -61,7 +61,7 @@ async fn a_report_has_events_and_logs_but_no_secrets() -> Result<()> {
     for (secrets, of_members) in [
         (
             json!({"demo-client": secret(&own)}),
-            ["raftery_score 7", "the leader received no messages from it"],
+            ["raftery_score 7", ". The leader has "],
         ),
         (
             json!({}),

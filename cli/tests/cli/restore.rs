@@ -35,12 +35,14 @@ async fn restore(options: &str, phases: &'static [&str]) -> Result<(Output, Vec<
             }),
             _ => json!({"type": "BackupCurrent", "status": "True"}),
         };
+        let is_down = values.iter().any(|it| it.contains("revision=13"));
+        let ready = json!({"type": "Ready", "status": if is_down { "False" } else { "True" }});
         Json(json!({"items": [{
             "metadata": {"name": "demo", "namespace": "shop"},
             "status": {
                 "observedGeneration": 0, "lineage": "aa", "leader": "demo-0",
                 "defaults": {"backup": {"url": "s3://b/shop/demo"}},
-                "conditions": [{"type": "Ready", "status": "True"}, backup],
+                "conditions": [ready, backup],
                 "restore": taken.map(|(value, phase)| status(value, phase)),
             },
         }]}))
@@ -159,6 +161,12 @@ async fn a_restore_that_cannot_go_on_says_why() -> Result<()> {
             "another restore is in progress",
         ),
         ("--timeout 2s", &["Restoring"], 0, "Import, 40%, 3 min left"),
+        (
+            "--yes --revision 13 --timeout 3s",
+            &["", "Proven", "Done"],
+            2,
+            "does not accept writes",
+        ),
         ("--discard", &["Held"], 0, "add --yes"),
         ("--cancel", &["Storing", "Replacing"], 1, "too late"),
         ("--cancel", &["Done"], 0, "nothing to cancel"),

@@ -360,6 +360,23 @@ fn a_healthy_cluster_has_no_warning() {
 }
 
 #[test]
+fn only_a_prefix_above_its_size_gets_a_higher_one() {
+    let command = "`raftery quota set tenants --size 3Ki --endpoint m1`";
+    let findings = |bytes| format!("{:?}", diagnose(&Tenant(bytes, 7)).findings);
+    assert!(findings(2_049).contains(command), "{}", findings(2_049));
+    assert!(!findings(1_000).contains("quota set"));
+}
+
+#[test]
+fn a_limit_of_zero_is_shown_as_blocked() {
+    let quota = Quota {
+        keys_max: Some(0),
+        ..tenants(0, 0)
+    };
+    assert!(Quota::table(&[quota], 1).contains("blocked"));
+}
+
+#[test]
 fn a_full_prefix_is_no_fault_of_the_cluster() {
     assert!(!diagnose(&Tenant(799, 39)).has_problem());
     let overview = diagnose(&Tenant(1_010, 7));

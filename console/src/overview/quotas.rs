@@ -72,6 +72,15 @@ impl From<RuleUsage> for Quota {
 }
 
 impl Quota {
+    /// Formats the fill of a prefix as `4%`, or as `blocked` if a limit is 0.
+    #[must_use]
+    pub fn format_fill(&self, fill: &QuotaFill) -> String {
+        match [self.bytes_max, self.keys_max].contains(&Some(0)) {
+            true => "blocked".to_owned(),
+            false => format!("{}%", fill.percent),
+        }
+    }
+
     /// Returns a table for a terminal, with at most `rows_max` prefixes of each rule.
     #[must_use]
     pub fn table(quotas: &[Self], rows_max: usize) -> String {
@@ -87,7 +96,7 @@ impl Quota {
         };
         let mut rows = Vec::from_iter(self.fullest.iter().take(rows_max).map(|fill| {
             let [bytes, keys] = self.amounts(fill);
-            let percent = format!("{}%{counting}", fill.percent);
+            let percent = self.format_fill(fill) + counting;
             vec![self.name.clone(), fill.prefix.clone(), bytes, keys, percent]
         }));
         let rest = match self.count.saturating_sub(rows.len() as u64) {
@@ -158,10 +167,30 @@ impl Sightings {
         let [bytes, keys] = quota.amounts(fill);
         let text = format!(
             "Its {subject} holds {bytes} in {keys} keys. {effect}, but other prefixes are not affected. Raise the limit, \
-             or delete keys, which helps without a compaction. {} shows the prefixes.",
-            self.command(Step::ShowUsage)
+             or delete keys, which helps without a compaction. {} shows the prefixes.{}",
+            self.command(Step::ShowUsage),
+            self.room_for_deletes(quota).unwrap_or_default()
         );
         let title = format!("The quota {} is {} % full", quota.name, fill.percent);
         Some(Finding::new(Level::Warning, title, text).with_runbook(runbook))
+    }
+
+    /// Kubernetes enlarges an object before it deletes it, which a prefix above its size may refuse.
+    fn room_for_deletes(&self, quota: &Quota) -> Option<String> {
+        let (bytes, bytes_max) = (
+            quota.fullest.iter().map(|it| it.bytes).max()?,
+            quota.bytes_max?,
+        );
+        let size = format!("{}Ki", bytes.div_ceil(1 << 10));
+        let how = if self.invocation.raft_cluster.is_some() {
+            format!("to {size} in spec.quotas")
+        } else {
+            let address = self.views().find_map(|it| self.address(it.id))?;
+            let command = (self.invocation).resize_quota_command(&quota.name, &size, address);
+            format!("with {command}")
+        };
+        (bytes > bytes_max).then(|| {
+            format!(" If Kubernetes cannot delete objects there, first raise the size {how}.")
+        })
     }
 }

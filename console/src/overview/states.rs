@@ -10,7 +10,7 @@ use super::remedies::DOWN_RUNBOOK;
 use super::symptoms::{DAMAGED_STORE, DISK_FULL};
 use super::{Contact, MemberRow, Sightings, conduct, shedding};
 use crate::advice::Step;
-use crate::cluster::{Finding, Level};
+use crate::cluster::{Finding, Level, POD_REFUSES};
 use crate::served;
 
 /// The limit of the alert RafteryScoreLow.
@@ -183,7 +183,7 @@ impl Sightings {
 }
 
 fn is_refused(status: &Status) -> bool {
-    let texts = ["Connection refused", "refuses the connection"];
+    let texts = ["Connection refused", POD_REFUSES];
     texts.iter().any(|text| status.message().contains(text))
 }
 

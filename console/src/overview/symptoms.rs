@@ -1,11 +1,10 @@
 //! Compares each member's figures with absolute limits. Scores compare the members with each other, so they miss what
 //! all members share.
 
-use jiff::Timestamp;
 use raftery_proto::insight::{Certificate, MemberResponse};
 
 use super::conduct::reach_micros;
-use super::vitals::{Vitals, format_duration, format_percentile, size};
+use super::vitals::{Vitals, format_date, format_duration, format_percentile, size};
 use super::{Sightings, own_name};
 use crate::advice::Step;
 use crate::cluster::{Finding, Level};
@@ -357,9 +356,4 @@ fn expiring(certificate: &Certificate, now_ms: u64) -> Option<String> {
 fn unusable(certificate: &Certificate) -> Option<String> {
     let error = &certificate.reload_error;
     (!error.is_empty()).then(|| format!("cannot be reloaded: {error}"))
-}
-
-fn format_date(unix_ms: u64) -> String {
-    let time = Timestamp::from_second((unix_ms / 1_000).cast_signed());
-    time.unwrap_or(Timestamp::MAX).to_string()
 }

@@ -1,5 +1,6 @@
 //! The recent latency, errors and resource usage of a member, and how people read these figures.
 
+use jiff::Timestamp;
 use raftery_proto::insight::MemberResponse;
 use serde::Serialize;
 
@@ -58,6 +59,13 @@ pub fn format_duration(micros: u64) -> String {
         10_000..1_000_000 => format!("{ms:.0} ms"),
         _ => format!("{} s", (ms / 100.0).round() / 10.0),
     }
+}
+
+/// Formats milliseconds since 1970 as a UTC date. They come from a member's clock, which may be wrong by any amount.
+#[must_use]
+pub fn format_date(unix_ms: u64) -> String {
+    let time = Timestamp::from_millisecond(unix_ms.try_into().unwrap_or(i64::MAX));
+    time.map_or_else(|_| format!("{unix_ms} ms"), |it| it.to_string())
 }
 
 /// Formats a percentile, of which only the histogram bucket is known.

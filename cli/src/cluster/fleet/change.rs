@@ -1,10 +1,12 @@
 //! The change that a run asks of each RaftCluster, and how the status shows its result.
 
 use jiff::Timestamp;
+use raftery_status::names::annotations::{RESTART, ROTATE_CA};
+use raftery_status::names::conditions::CERTIFICATES_READY;
 use serde_json::{Value, json};
 
 use crate::args::{UpgradeArgs, version_numbers};
-use crate::cluster::resource::{RESTART, ROTATE_CA, RaftCluster};
+use crate::cluster::resource::{Condition, RaftCluster};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'a> {
@@ -116,7 +118,7 @@ impl Change<'_> {
         match self {
             Self::Restart(stamp) => stamp.covers(handled.restart.as_deref(), now),
             Self::RotateCa { stamp, to_the_end } => {
-                let certificates = cluster.condition("CertificatesReady", "True");
+                let certificates = cluster.condition(CERTIFICATES_READY, "True");
                 stamp.covers(handled.rotate_ca.as_deref(), now)
                     && certificates.is_some_and(|it| {
                         !it.is_ca_rotation() || (it.is_ca_overlap() && !to_the_end)
@@ -142,11 +144,7 @@ impl Change<'_> {
     pub(super) fn awaits_clients(self, cluster: &RaftCluster) -> bool {
         matches!(self, Self::RotateCa { .. })
             && cluster.is_settled()
-            && cluster
-                .status
-                .conditions
-                .iter()
-                .any(|it| it.is_ca_overlap())
+            && cluster.find_condition(Condition::is_ca_overlap).is_some()
     }
 
     /// Returns whether an earlier restart has failed. Its cause may well break the next cluster too.
@@ -165,9 +163,9 @@ impl Change<'_> {
     pub(super) fn objection(self, cluster: &RaftCluster) -> Option<String> {
         match self {
             Self::Restart(_) => None,
-            Self::RotateCa { .. } => (cluster.status.conditions.iter())
-                .any(|it| it.is_ca_rotation())
-                .then(|| "an earlier rotation has not finished".to_owned()),
+            Self::RotateCa { .. } => cluster
+                .find_condition(Condition::is_ca_rotation)
+                .map(|_| "an earlier rotation has not finished".to_owned()),
             Self::Upgrade(args) if cluster.spec.image.is_some() && keeps_image(args) => {
                 Some("it has spec.image; add --image or --default-image".to_owned())
             }

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use raftery_status::names::conditions::{READY, STALLED};
+use raftery_status::names::reasons::POD_NOT_READY;
+
 use super::change::Change;
 use crate::args::FleetArgs;
 use crate::cluster::evidence::Evidence;
 use crate::cluster::freshness::Freshness;
-use crate::cluster::resource::RaftCluster;
+use crate::cluster::resource::{Condition, RaftCluster};
 
 const NO_OPERATOR: &str = "no operator is managing it";
 
@@ -148,15 +151,9 @@ impl Entry {
         let is_requested = change.is_requested(cluster, evidence.local_now);
         let is_applied = is_requested && change.is_applied(cluster, evidence.local_now);
         if is_applied && cluster.is_settled() {
-            let rotation = cluster
-                .status
-                .conditions
-                .iter()
-                .find(|it| it.is_ca_rotation());
-            return (
-                State::Done,
-                rotation.map(|it| it.message.clone()).unwrap_or_default(),
-            );
+            let rotation = cluster.find_condition(Condition::is_ca_rotation);
+            let detail = rotation.map(|it| it.message.clone());
+            return (State::Done, detail.unwrap_or_default());
         }
         if let Some(excuse) = excuse(cluster) {
             // A person who pauses a cluster in the middle of the change has doubts about it.
@@ -182,7 +179,7 @@ impl Entry {
             return (state, NO_OPERATOR.to_owned());
         }
         let stalled = cluster
-            .condition("Stalled", "True")
+            .condition(STALLED, "True")
             .filter(|_| cluster.is_observed())
             .filter(|_| {
                 !self.is_correcting || self.state == State::Done || cluster.has_failed_rollout()
@@ -229,20 +226,15 @@ fn before_request(change: Change<'_>, cluster: &RaftCluster) -> (State, String) 
         return (State::Due, change.describe(cluster));
     }
     let unready = cluster
-        .condition("Ready", "False")
+        .condition(READY, "False")
         .filter(|it| !it.is_rollout());
-    match cluster.condition("Stalled", "True").or(unready) {
+    match cluster.condition(STALLED, "True").or(unready) {
         Some(problem) if cluster.is_observed() => {
             // The last pod of a rollout has the new template before it is ready.
-            let is_starting = problem.kind == "Ready" && problem.reason == "PodNotReady";
-            (
-                if is_starting {
-                    State::Busy
-                } else {
-                    State::Unfit
-                },
-                problem.to_string(),
-            )
+            match problem.kind == READY && problem.reason == POD_NOT_READY {
+                true => (State::Busy, problem.to_string()),
+                false => (State::Unfit, problem.to_string()),
+            }
         }
         _ => (
             State::Busy,
@@ -260,11 +252,7 @@ fn excuse(cluster: &RaftCluster) -> Option<&'static str> {
 }
 
 fn activity(cluster: &RaftCluster) -> String {
-    let is_rotating = cluster
-        .status
-        .conditions
-        .iter()
-        .any(|it| it.is_ca_rotation());
+    let is_rotating = cluster.find_condition(Condition::is_ca_rotation).is_some();
     let is_telling = cluster.is_observed() && (is_rotating || !cluster.is_settled());
     let plan = cluster.status.plan.as_deref().filter(|_| is_telling);
     plan.unwrap_or("waiting for the operator to confirm the change")

@@ -203,6 +203,7 @@ fn a_rotation_waits_for_members_and_optionally_for_clients() {
     let overlap = "RotatingCA/(spec.tls.caOverlap)";
     for (handled, certificates, to_the_end, expected) in [
         (NOW, "RotatingCA/demo-1", false, Failed),
+        (NOW, "RotatingCA/spec.tls.caOverlap", false, Failed),
         (NOW, overlap, false, Done),
         (NOW, overlap, true, UnderWay),
         (NOW, "Valid", true, Done),

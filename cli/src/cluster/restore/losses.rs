@@ -1,13 +1,14 @@
 //! Explains what a restore in place brings back, and what it costs.
 
-use crate::cluster::origin::Restore;
+use raftery_status::RestoreStatus;
+
 use crate::cluster::resource::RaftCluster;
 use crate::cluster::screen::Screen;
 use crate::output::{count, format_bytes};
 
 pub(super) fn explain(
     cluster: &RaftCluster,
-    restore: &Restore,
+    restore: &RestoreStatus,
     discards: bool,
     screen: &mut Screen,
 ) {
@@ -18,8 +19,8 @@ pub(super) fn explain(
             "revision {} of history {}: {}, {}, {}",
             target.revision,
             target.history,
-            count(target.keys, "key"),
-            count(target.users, "user"),
+            count(target.keys.unsigned_abs(), "key"),
+            count(target.users.unsigned_abs(), "user"),
             format_bytes(target.bytes)
         );
         screen.paragraph("Data:    ", &data);

@@ -48,7 +48,7 @@ fn cluster(fault: Fault) -> Dossier {
 /// Checks that the page has these texts in this order, whatever its line breaks are. Returns the page in one line.
 #[track_caller]
 fn assert_says(dossier: &Dossier, texts: &[&str]) -> String {
-    let page = first_page(dossier, &Redactor::default(), "raftery");
+    let page = first_page(dossier, &Redactor::default());
     let words = Vec::from_iter(page.split_whitespace()).join(" ");
     let mut rest = &*words;
     for text in texts {

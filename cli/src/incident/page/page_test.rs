@@ -58,7 +58,7 @@ fn add(
 }
 
 fn page(dossier: &Dossier) -> String {
-    first_page(dossier, &Redactor::default(), "raftery")
+    first_page(dossier, &Redactor::default())
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn the_page_says_who_when_why_and_what_followed() {
     let expected = "\
 m1 (member 0000000000000001), score change 0
   Period:  1970-01-01 00:00:10 to 00:00:40 (30s)
-  Reason:  slow_links in 27 scoring windows: a round trip took 200 ms, compared with 1 ms before.
+  Reason:  slow_links in 27 scoring windows. A round trip took 200 ms, compared with 1 ms before.
   Outcome: 00:00:22 m1 transferred leadership to m2.
            00:00:30 m1 shed its clients for 30s, because their latency was 199 ms, compared with 0.5
            ms on the other members.
@@ -119,8 +119,8 @@ m1 (member 0000000000000001), score change 0
 
 m3 (member 0000000000000003), score change -160
   Period:  1970-01-01 00:00:40 to 00:01:00 (20s)
-  Reason:  slow_disk in 20 scoring windows: an fsync took 90 ms, compared with 0.4 ms on the other
-           members.
+  Reason:  slow_disk in 20 scoring windows. An fsync takes 90 ms; the median of all members is 0.4
+           ms.
   Outcome: 00:01:00 m3 left the cluster.
            It was replaced: m4 joined at 00:01:00.
 
@@ -178,7 +178,7 @@ fn a_starved_leader_is_bad_and_chance_delays_no_recovery() {
     }
     let shown = page(dossier);
     assert!(
-        shown.contains("slow_links in 9 scoring windows: 2 of"),
+        shown.contains("slow_links in 9 scoring windows. Both peer links are slow"),
         "{shown}"
     );
     assert!(shown.contains("It recovered at 00:00:09."), "{shown}");

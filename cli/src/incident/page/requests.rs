@@ -46,7 +46,7 @@ pub(super) fn show_slowest(dossier: &Dossier, screen: &mut Screen) {
         ("KEYS", |(_, it)| Some(it.keys?.to_string())),
         ("IN/OUT", |(_, it)| {
             let sizes = [it.request_bytes, it.response_bytes];
-            Some(sizes.map(|it| format_bytes(it.cast_signed())).join("/"))
+            Some(sizes.map(format_bytes).join("/"))
         }),
         ("CLIENT", |(_, it)| Some(client(it.client.as_ref()))),
     ];

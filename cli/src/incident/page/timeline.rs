@@ -184,10 +184,8 @@ fn sheddings(dossier: &Dossier) -> impl Iterator<Item = Moment> {
                 ),
                 None => "it lagged behind the leader".to_owned(),
             };
-            let (name, length) = (
-                dossier.name(member),
-                length(it.from_unix_ms, it.until_unix_ms),
-            );
+            let name = dossier.name(member);
+            let length = length(it.from_unix_ms, it.until_unix_ms);
             let text = format!("{name} shed its clients for {length}, because {why}.");
             Moment::new(it.from_unix_ms, Some(member), text)
         })

@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 
 use raftery_behaviour::Reason;
 use raftery_console::{Level, MemberRow};
-use raftery_ledger::VerdictJson;
 
 use super::format::{clock, date, heading, latency, length, list};
 use super::timeline::Moment;
 use crate::cluster::screen::Screen;
 use crate::incident::dossier::Dossier;
 use crate::incident::story::{Cause, Change, Episode};
-use crate::output::{count, format_details};
+use crate::ledger::evidence::describe;
+use crate::output::count;
 
 const EPISODES_MAX: usize = 20;
 const CONSEQUENCES_MAX: usize = 10;
@@ -109,7 +109,7 @@ fn show_episode(dossier: &Dossier, episode: &Episode, moments: &[Moment], screen
     causes.sort_by_key(|(_, cause)| Reverse(cause.windows));
     let why = causes.iter().map(|(reason, cause)| {
         format!(
-            "{reason} in {}: {}.",
+            "{reason} in {}. {}.",
             count(cause.windows, "scoring window"),
             evidence(cause)
         )
@@ -158,51 +158,13 @@ fn outcome(dossier: &Dossier, episode: &Episode) -> String {
 }
 
 fn evidence(cause: &Cause) -> String {
-    let compare = |what, own, usual, other| {
-        format!(
-            "{what} took {}, compared with {} {other}",
-            latency(own),
-            latency(usual)
-        )
-    };
-    if let Some((now, before)) = cause.growth {
-        return compare("a round trip", now, before, "before");
-    }
-    let others = "on the other members";
-    match cause.worst.reason {
-        Reason::SlowDisk {
-            sync_micros,
-            median_micros,
-        } => compare("an fsync", sync_micros, median_micros, others),
-        Reason::SlowAcknowledgements {
-            append_micros,
-            median_micros,
-        } => compare("an acknowledgement", append_micros, median_micros, others),
-        Reason::SlowLinks {
-            slow,
-            links,
-            fast_micros,
-        } => format!(
-            "{slow} of its {links} peer links had high latency, while a fast link took {}. Check its network and its CPU",
-            latency(fast_micros)
-        ),
-        Reason::Unreachable { .. } => "the leader received no messages from it".to_owned(),
-        Reason::HeartbeatsMissed { missed, .. } => {
-            format!("it missed {}", count(missed.into(), "heartbeat"))
+    let text = describe(&cause.worst.reason);
+    let growth = cause.growth.map(|(now, before)| [now, before].map(latency));
+    match (growth, &cause.worst.reason) {
+        (Some([now, before]), _) => {
+            format!("A round trip took {now}, compared with {before} before")
         }
-        Reason::FarBehind { lag_ms, .. } => {
-            format!(
-                "it lagged {} behind the leader",
-                latency(lag_ms.saturating_mul(1_000))
-            )
-        }
-        Reason::Campaigned { .. } => {
-            "it started an election although there was a leader".to_owned()
-        }
-        Reason::Restarted { .. } => "its process restarted".to_owned(),
-        Reason::SnapshotNeeded { .. } => "it needed a snapshot to catch up".to_owned(),
-        Reason::Repaired { .. } => "it repaired a damaged log".to_owned(),
-        Reason::DiskFull { .. } => "its disk was full".to_owned(),
-        _ => format_details(&VerdictJson::from(&cause.worst)),
+        (None, Reason::SlowLinks { .. }) => text + ". Check its network and its CPU",
+        (None, _) => text,
     }
 }

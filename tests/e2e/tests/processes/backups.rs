@@ -13,6 +13,7 @@ mod histories;
 mod interruptions;
 mod kills;
 mod listings;
+mod memory;
 mod model;
 mod orders;
 mod outages;

@@ -74,7 +74,7 @@ async fn the_command_line_follows_a_cluster_until_its_quorum_is_lost() -> Outcom
     let all = process::run(Command::new("tar").arg("-xzOf").arg(archive)).await?;
     for text in [
         "\nm3 (member ",
-        "the leader received no messages",
+        ". The leader has ",
         "It was still unhealthy",
         "The cluster still has no leader with a quorum",
         "No record of requests is available from m2 and m3",

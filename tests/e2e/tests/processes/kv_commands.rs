@@ -187,6 +187,16 @@ async fn command_lines_print_the_same_as_with_etcdctl() -> Outcome {
             })
             .await?;
         }
+        let watch = raftery.start(cluster, "watch /shop --prefix --rev 5")?;
+        for key in ["/shop/a", "/shop2/a"] {
+            etcdctl.prints(&format!("put {key} 1")).await?;
+        }
+        wait::until("the watch warns of the neighbour", TIMEOUT, async || {
+            let output = watch.output();
+            ensure!(output.contains("also selects /shop2/a"), "{output}");
+            Ok(())
+        })
+        .await?;
         raftery.fails("watch a --rev 2", "with --rev 5").await?;
         raftery.fails("watch b a", "range is empty").await?;
         raftery
@@ -275,9 +285,11 @@ async fn members_are_added_promoted_and_removed() -> Outcome {
         for tool in [&etcdctl, &raftery] {
             let added = tool.prints(&add).await?;
             let id = added.get(7..23).context("the output has no ID")?;
+            let update = format!("member update {} --peer-urls={url}", id.trim());
+            let updated = tool.prints(&update).await?;
             let removed = tool.prints(&format!("member remove {}", id.trim())).await?;
             // The order of the peers follows their random IDs.
-            let text = format!("{added}{removed}").replace(id, "ID");
+            let text = format!("{added}{updated}{removed}").replace(id, "ID");
             let mut parts = Vec::from_iter(text.split(['"', ',']).map(str::to_owned));
             parts.sort();
             transcripts.push(parts);
@@ -332,6 +344,35 @@ async fn managed_members_and_a_full_database_explain_their_refusals() -> Outcome
     })
     .await?;
     assert_eq!(raftery.prints("del large").await?, "1\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_of_status_makes_room_for_deletes() -> Outcome {
+    let cluster = Cluster::started(1).await?;
+    let raftery = Tool::raftery(&cluster)?;
+    let put = |bytes| format!("put /pods/a/1 < {}", "x".repeat(bytes));
+    raftery.prints(&put(50_000)).await?;
+    let set = "quota set pods --prefix /pods/ --each --size 10Ki --keys 7";
+    wait::until("the rule is set", TIMEOUT, async || {
+        raftery.prints(set).await
+    })
+    .await?;
+    let (line, _) = wait::until("status prints the command", TIMEOUT, async || {
+        let text = String::from_utf8(raftery.output("status").await?.stdout)?;
+        let line = text
+            .split('`')
+            .find(|it| it.starts_with("raftery quota set"));
+        let line = line.with_context(|| text.clone())?;
+        Ok(line.replacen("raftery ", "", 1).replace('\'', ""))
+    })
+    .await?;
+    raftery.fails(&put(50_050), "the rule pods").await?;
+    assert_eq!(
+        raftery.prints(&line).await?,
+        "Quota pods limits each child of /pods/ to 49Ki and 7 keys\n"
+    );
+    raftery.prints(&put(50_050)).await?;
     Ok(())
 }
 

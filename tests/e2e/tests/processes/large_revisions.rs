@@ -20,15 +20,19 @@ use tonic::transport::Endpoint;
 
 use crate::snapshots::history::{compact, revision_of};
 
-/// The events of so many keys are too large for one response of a [`limited_member`].
+/// The events of so many keys are more than a [`limited_member`] sends in one fragment.
 pub(crate) const KEYS: usize = 40_000;
 const KEYS_PER_TXN: usize = 125;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a member with little memory for clients.
 pub(crate) async fn limited_member() -> Result<Cluster> {
+    member_with(64).await
+}
+
+async fn member_with(pool_mib: u64) -> Result<Cluster> {
     let mut cluster = Cluster::new(1)?;
-    cluster.set("pool-memory-bytes", &(64 << 20).to_string());
+    cluster.set("pool-memory-bytes", &(pool_mib << 20).to_string());
     cluster.start().await?;
     Ok(cluster)
 }
@@ -61,7 +65,8 @@ pub(crate) async fn delete_all(node: &Node) -> Result<i64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_and_lagging_watchers_get_a_large_revision_in_fragments() -> Outcome {
-    let cluster = limited_member().await?;
+    // The revision takes more than two thirds of this, so it cannot be sent whole.
+    let cluster = member_with(24).await?;
     let node = &cluster.nodes[0];
     let large = fill(node, KEYS, 0).await? + 1;
     let watchers = [

@@ -34,6 +34,7 @@ mod kv_commands;
 mod lagging;
 mod large_reads;
 mod large_revisions;
+mod late_handshake;
 mod lease_outages;
 mod leases;
 mod ledger;

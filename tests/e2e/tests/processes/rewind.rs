@@ -3,5 +3,6 @@
 mod faults;
 mod fixture;
 mod kubernetes;
+mod offers;
 mod previews;
 mod relay;

@@ -29,7 +29,7 @@ use raftery_e2e::{environment, process, wait};
 use raftery_proto::admin::ImportStatus;
 use tonic::transport::{Channel, Endpoint};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const BUMP: i64 = 1_000_000_000;
 
 /// Starts all nodes on the data that they have, and waits until they serve.

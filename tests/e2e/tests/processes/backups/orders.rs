@@ -99,6 +99,31 @@ async fn behind_the_fence_only_the_last_changes_are_read() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_backup_takes_orders_from_a_file() -> Outcome {
+    let (cluster, mut backup) = (single().await?, Backup::in_directory()?);
+    let wanted = back_up(&backup, &cluster, 0..5).await?;
+    let directory = tempfile::tempdir()?;
+    let (file, next) = (
+        directory.path().join("order"),
+        directory.path().join("next"),
+    );
+    (backup.variables).push(("RAFTERY_BACKUP_ORDER_FILE", file.display().to_string()));
+    let runner = backup.start(&cluster, &[])?;
+    runner.until_current().await?;
+
+    let order = json!({"id": Timestamp::now(), "revision": wanted, "storesLastWrite": false});
+    std::fs::write(&next, order.to_string())?;
+    std::fs::rename(&next, &file)?;
+    let is_proven = |it: &Value| it["order"]["proof"]["revision"] == wanted;
+    runner.until("it is proven", is_proven).await?;
+    std::fs::write(&file, "")?;
+    let is_plain = |it: &Value| it["order"].is_null() && it["current"] == true;
+    runner.until("the order has ended", is_plain).await?;
+    runner.stop().await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_receipt_holds_only_for_what_it_has_proven() -> Outcome {
     let (mut cluster, mut backup) = (single().await?, Backup::in_directory()?);
     let wanted = back_up(&backup, &cluster, 0..5).await?;

@@ -1,5 +1,7 @@
 //! `history`, `rewind` and `backup restore --prefix` read a part of the past.
 
+use std::process::Output;
+
 use anyhow::{Result, ensure};
 use etcd_client::{DeleteOptions, Permission, PutOptions};
 use jiff::Timestamp;
@@ -15,8 +17,14 @@ use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::compact;
 use crate::snapshots::isolated;
 
-/// Runs `raftery` in the backup's directory, where `./objects` is the backup.
 async fn raftery(cluster: &Cluster, backup: &Backup, line: &str) -> Result<String> {
+    Ok(String::from_utf8(
+        output(cluster, backup, line).await?.stdout,
+    )?)
+}
+
+/// Runs `raftery` in the backup's directory, where `./objects` is the backup.
+async fn output(cluster: &Cluster, backup: &Backup, line: &str) -> Result<Output> {
     let mut command = isolated(&environment::raftery()?);
     command.args(line.split(' ')).current_dir(backup.path(""));
     command.env("ETCDCTL_ENDPOINTS", cluster.client_urls().join(","));
@@ -36,7 +44,7 @@ async fn raftery(cluster: &Cluster, backup: &Backup, line: &str) -> Result<Strin
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    Ok(String::from_utf8(output.stdout)?)
+    Ok(output)
 }
 
 /// Returns the sources, the number of created keys, and the commands for the mass deletes.
@@ -110,8 +118,9 @@ async fn undo_mass_delete(cluster: &Cluster) -> Result<()> {
         (json!(["cluster"]), 22, 1)
     );
     assert!(commands[0].ends_with(&format!(
-        "--match 'key/1*' --key-file {} --revision {before}",
-        backup.key_file.clone().unwrap_or_default().display()
+        "--match 'key/1*' --key-file {} --revision {before} --deleted-until {}",
+        backup.key_file.clone().unwrap_or_default().display(),
+        before + 1
     )));
     let flags = "--prefix key/ --backup ./objects";
     let (sources, created, _) = history(cluster, &backup, flags).await?;
@@ -219,6 +228,34 @@ async fn a_tenant_gets_only_its_own_keys_and_leases() -> Outcome {
     for keys in ["--match **", "--prefix key/ --prefix root/"] {
         let refused = history(&cluster, &backup, &format!("--user key:pw {keys}")).await;
         assert_refused(refused, &["permission denied", "each whole prefix"]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_without_its_slash_causes_a_warning() -> Outcome {
+    let (cluster, backup) = (single().await?, Backup::in_directory()?);
+    let mut client = cluster.nodes[0].client().await?;
+    for key in ["/shop/order", "/shop2/password", "/locks/job-1"] {
+        client.put(key, "", None).await?;
+    }
+    back_up(&backup, &cluster, 0..1).await?;
+    for (line, warns) in [
+        ("backup restore ./objects --prefix /shop -o a.db", true),
+        ("backup restore ./objects --prefix /shop/ -o b.db", false),
+        ("history --prefix /shop", true),
+        ("rewind --prefix /shop --revision 3 --dry-run", true),
+        ("get /shop --prefix", true),
+        ("del /shop --prefix", true),
+        ("del /locks/job- --prefix", false),
+    ] {
+        let errors = output(&cluster, &backup, line).await?.stderr;
+        let errors = String::from_utf8_lossy(&errors);
+        assert_eq!(
+            errors.contains("end the prefix with a slash"),
+            warns,
+            "{line}: {errors}"
+        );
     }
     Ok(())
 }

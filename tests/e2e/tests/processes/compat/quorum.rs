@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::channel::mpsc;
+use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::side_by_side::{Answers, Role, SideBySide, System};
 use raftery_e2e::wait;
@@ -54,6 +55,34 @@ async fn lost_members_cost_what_they_cost_in_etcd() -> Outcome {
         both.check_same("an open stream of keep-alives", &answers);
     }
     no_quorum(&mut both).await;
+    Ok(())
+}
+
+/// etcd still believes in a leader that was just killed, so it accepts the streams that come from there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_requires_a_leader_waits_for_the_election() -> Outcome {
+    let mut cluster = Cluster::new(3)?;
+    for node in &mut cluster.nodes {
+        node.override_default("election-timeout", "8000", "the wait must outlast the test");
+    }
+    cluster.start().await?;
+    let (leader, _) = cluster.leader(LEADERLESS_TIMEOUT).await?;
+    // Without the third member, no election can end.
+    for killed in [(leader + 1) % 3, leader] {
+        cluster.nodes[killed].kill()?;
+    }
+    let survivor = &cluster.nodes[(leader + 2) % 3];
+    wait::until("the last member notices", LEADERLESS_TIMEOUT, async || {
+        let has_leader = survivor.metric("etcd_server_has_leader").await?;
+        anyhow::ensure!(has_leader == 0, "it still has a leader");
+        Ok(())
+    })
+    .await?;
+    let mut client = LeaseClient::connect(survivor.client_url()).await?;
+    let requests = futures::stream::pending::<LeaseKeepAliveRequest>();
+    let opening = client.lease_keep_alive(requiring_leader(requests));
+    let opened = tokio::time::timeout(Duration::from_millis(500), opening).await;
+    assert!(opened.is_err(), "{opened:?}");
     Ok(())
 }
 

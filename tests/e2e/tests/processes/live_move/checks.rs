@@ -47,6 +47,8 @@ async fn missing_members_and_foreign_alarms_are_obstacles() -> Outcome {
     let before = (Digest::of(&rig.etcd.nodes[0]).await?, rig.state().await?);
     let findings = rig.json(&["--check", "--switch=true"]).await?;
     assert!(findings["obstacles"][0].is_null() && findings["warnings"][0].is_null());
+    let facts = findings["facts"].to_string();
+    assert!(facts.contains("A limit of 64 MiB is enough"), "{facts}");
     assert!(!rig.is_fenced().await?);
     let output = rig.run(&["--check", "--switch=echo 'open"], 1).await?;
     assert!(output.contains("the switch command is invalid"));

@@ -177,8 +177,10 @@ async fn a_mover_is_killed_after_its_switch_command() -> Outcome {
             "{page}"
         );
     }
+    // The requests of clients fail while the target is sealed, but no step of the migration does.
+    let steps = page.replace("failed with errors that are not listed", "");
     assert!(
-        !page.contains("failed with") && !page.contains("failed to"),
+        !steps.contains("failed with") && !steps.contains("failed to"),
         "{page}"
     );
     Ok(trial.check().await?)
@@ -231,6 +233,9 @@ async fn a_failing_switch_command_takes_the_fence_back() -> Outcome {
     let output = trial.rig.run(&[&switch], 1).await?;
     assert!(output.contains("--finish"), "{output}");
     trial.rig.run(&["--finish"], 0).await?;
+    trial.rig.restart_etcd().await?;
+    let output = trial.rig.run(&["--finish"], 1).await?;
+    assert!(output.contains("also accepts connections"), "{output}");
     Ok(trial.check().await?)
 }
 

@@ -79,7 +79,8 @@ async fn a_full_prefix_refuses_each_kind_of_new_key() -> Outcome {
     );
 
     client.put("/secret/1", vec![0; 10_900], None).await?;
-    assert_refused(client.put("/secret/1", vec![0; 11_100], None).await);
+    client.put("/secret/1", vec![0; 11_100], None).await?;
+    assert_refused(client.put("/secret/1", vec![0; 12_200], None).await);
     let keep = PutOptions::new().with_ignore_value();
     client.put("/secret/1", "", Some(keep)).await?;
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
+use etcd_client::PutOptions;
 use fastrand::Rng;
 use raftery_e2e::bare::Program;
 use raftery_e2e::environment;
@@ -24,6 +25,8 @@ async fn killed_rewinds_and_undos_keep_all_other_writes() -> Outcome {
             rng: Rng::with_seed(seed),
             foreign: BTreeMap::new(),
             unanswered: BTreeSet::new(),
+            planned: Vec::new(),
+            written: BTreeSet::new(),
             kills: 0,
         };
         for round in 0..if environment::is_soak() { 100 } else { 4 } {
@@ -42,6 +45,10 @@ struct Story {
     foreign: BTreeMap<String, Option<String>>,
     /// A foreign write that equals an unanswered one cannot be told from it, so these keys get only new values.
     unanswered: BTreeSet<String>,
+    /// The keys of this round's plan.
+    planned: Vec<String>,
+    /// The keys that the command has written before the other client did.
+    written: BTreeSet<String>,
     kills: u32,
 }
 
@@ -49,6 +56,7 @@ impl Story {
     async fn round(&mut self, round: u32) -> Result<()> {
         self.foreign.clear();
         self.unanswered.clear();
+        self.written.clear();
         let past = self.shuffle_data().await?;
         let revision = self.fixture.revision().await?;
         let preview = self.shuffle_data().await?;
@@ -60,9 +68,19 @@ impl Story {
             1 => goal.extend(preview.clone()),
             _ => line += " --exact",
         }
+        let differs = |key: &String| goal.get(key) != preview.get(key);
+        self.planned = Vec::from_iter((0..KEYS).map(key).filter(differs));
         // Every fourth undo follows a partial rewind.
         while !self.run(&line, &goal).await? && round % 4 != 2 {
             line = format!("--resume {round}");
+        }
+        // The faulty client deletes a key again after the rewind has ended.
+        let data = self.fixture.data().await?;
+        let victim = self.planned.iter().find(|it| data.contains_key(*it));
+        if let Some(victim) = victim.cloned().filter(|_| round % 4 != 2) {
+            self.fixture.set(&victim, None).await?;
+            self.foreign.insert(victim, None);
+            while !self.run(&format!("--resume {round}"), &goal).await? {}
         }
         while !self.run(&format!("--undo {round}"), &preview).await? {}
         Ok(())
@@ -91,11 +109,14 @@ impl Story {
                 self.interfere(key, goal, !self.unanswered.contains(*key))
                     .await?;
             }
+            let is_executed = !is_lost || self.rng.bool();
+            if is_executed && !self.foreign.contains_key(&held) {
+                self.written.insert(held.clone());
+            }
             if !is_lost {
                 write.pass().await?;
                 continue;
             }
-            let is_executed = self.rng.bool();
             println!("{line}: no response for {held}; executed: {is_executed}");
             if is_executed {
                 write.lose_response(&mut self.fixture).await?;
@@ -125,8 +146,40 @@ impl Story {
                 .all(|it| self.foreign.contains_key(it.trim())),
             output
         );
+        let is_missing = |key: &str| goal.contains_key(key) && !expected.contains_key(key);
+        let missing = Vec::from_iter(output.lines().filter_map(|it| it.strip_prefix("missing")));
+        ensure!(missing.iter().all(|it| is_missing(it.trim())), output);
+        let differs = |key: &str| expected.get(key) != goal.get(key);
+        let is_different = |key: &str| differs(key) && !is_missing(key);
+        let different = conflicts
+            .iter()
+            .filter(|it| is_different(it.trim()))
+            .count();
+        if !line.starts_with("--undo") {
+            ensure!(
+                conflicts.iter().all(|it| !self.written.contains(it.trim())),
+                output
+            );
+            let planned = || self.planned.iter().map(String::as_str);
+            let absent = planned().filter(|&it| is_missing(it)).count();
+            let since = match planned().filter(|&it| is_different(it)).count() - different {
+                0 => String::new(),
+                changed => format!(" ({changed} changed since)"),
+            };
+            let rest = match absent + different {
+                0 => String::new(),
+                _ => format!(": {absent} missing, {different} different"),
+            };
+            let all = self.planned.len();
+            let reached = all - absent - different;
+            let last = format!("Rewound {reached} of {all} keys{since}{rest}.\n");
+            assert!(
+                output.ends_with(&last) && missing.len() == absent,
+                "{last}{output}"
+            );
+        }
         ensure!(
-            process.ended(TIMEOUT).await?.success() == conflicts.is_empty(),
+            process.ended(TIMEOUT).await?.success() == (different == 0 && missing.is_empty()),
             output
         );
         Ok(true)
@@ -141,7 +194,19 @@ impl Story {
         };
         println!("another client sets {key} to {value:?}");
         if value.is_none() {
-            self.fixture.set(key, Some("short-lived")).await?;
+            let client = &mut self.fixture.client;
+            let lease = client.lease_grant(600, None).await?.id();
+            client
+                .put(
+                    key,
+                    "short-lived",
+                    Some(PutOptions::new().with_lease(lease)),
+                )
+                .await?;
+            // A revocation deletes the key as an expiry does.
+            if self.rng.bool() {
+                client.lease_revoke(lease).await?;
+            }
         }
         self.fixture.set(key, value.as_deref()).await?;
         self.foreign.insert(key.to_owned(), value);
@@ -172,7 +237,7 @@ async fn resume_and_undo_need_no_history() -> Outcome {
         fixture.set(&key(4), Some("old")).await?;
         fixture.compact().await?;
         let foreign = Data::from([(key(4), "old".to_owned())]);
-        for (line, code, expected) in [("--resume p -y", 1, past), ("--undo p -y", 0, foreign)] {
+        for (line, expected) in [("--resume p -y", past), ("--undo p -y", foreign)] {
             let mut process = fixture.spawn(&relay.url, line)?;
             let mut write = relay.hold(&mut process, &key(2)).await?;
             fixture
@@ -181,7 +246,7 @@ async fn resume_and_undo_need_no_history() -> Outcome {
             write.lose_response(&mut fixture).await?;
             process.kill()?;
             fixture.compact().await?;
-            fixture.expect(line, code, "compacted").await?;
+            fixture.expect(line, 0, "compacted").await?;
             assert_eq!(fixture.data().await?, expected);
         }
     }

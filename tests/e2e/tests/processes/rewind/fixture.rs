@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, DeleteOptions, GetOptions};
 use raftery_e2e::bare::{Cluster, Program};
 use raftery_e2e::environment;
-use raftery_e2e::process::Process;
+use raftery_e2e::process::{self, Process};
 
 use crate::snapshots::isolated;
 
@@ -58,6 +58,24 @@ impl Fixture {
             "`{line}` must exit with {code} and print {text:?}; {status}:\n{output}"
         );
         Ok(output)
+    }
+
+    /// Runs a printed command in a shell, and returns its standard output.
+    pub(super) async fn paste(&self, line: &str) -> Result<String> {
+        let mut shell = isolated("sh".as_ref());
+        shell
+            .args(["-c", &line.replacen("raftery", "\"$0\"", 1)])
+            .arg(environment::raftery()?);
+        shell.current_dir(self.cluster.directory());
+        process::run(&mut shell.into()).await
+    }
+
+    pub(super) async fn history(&self, selection: &str) -> Result<String> {
+        let endpoint = &self.cluster.client_urls()[0];
+        self.paste(&format!(
+            "raftery history '{selection}' --endpoint {endpoint}"
+        ))
+        .await
     }
 
     pub(super) async fn revision(&mut self) -> Result<i64> {

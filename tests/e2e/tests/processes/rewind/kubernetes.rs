@@ -1,20 +1,21 @@
-//! A deleted namespace returns under a real API server and controller manager, as docs/guides/undo.md describes.
+//! A deleted namespace or CRD returns under a real API server and controller manager, as docs/guides/undo.md describes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use raftery_e2e::api_server::ApiServer;
 use raftery_e2e::bare::Program;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::process::{self, Process};
 use raftery_e2e::{environment, wait};
+use serde_json::{Value, json};
 
 use super::fixture::{Fixture, TIMEOUT};
-use crate::snapshots::isolated;
 
 const SELECTION: &str = "--match=/registry/{namespaces/shop,{+([!.]),services/*,*.*/*}/shop/*}";
+const CRD_SELECTION: &str = "--match=/registry/{apiextensions.k8s.io/customresourcedefinitions/widgets.example.com,example.com/widgets/**}";
 const KINDS: &str = "namespaces,deployments,replicasets,pods,services,endpoints,endpointslices,configmaps,secrets,serviceaccounts";
 
 #[tokio::test]
@@ -51,17 +52,9 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     wait_for_added(&watch, 1).await?;
     let terminated = terminated_watchers(&server).await?;
     let late = format!("{SELECTION} --revision {terminating} --dry-run");
-    fixture.expect(&late, 0, "already terminating").await?;
+    fixture.expect(&late, 1, "already terminating").await?;
 
-    let mut history = isolated(&environment::raftery()?);
-    history.args(["history", SELECTION, "--endpoint", &urls[0]]);
-    let history = process::run(&mut history.into()).await?;
-    println!("{history}");
-    let revision = history
-        .split_whitespace()
-        .skip_while(|it| *it != "--revision")
-        .nth(1)
-        .unwrap();
+    let revision = offered_revision(&fixture, SELECTION).await?;
     let line = format!("{SELECTION} --revision {revision} --dry-run --plan shop.plan");
     let output = fixture
         .expect(&line, 0, "stop kube-controller-manager")
@@ -86,6 +79,121 @@ async fn a_deleted_namespace_returns_with_its_uids() -> Outcome {
     wait_for_added(&watch, pods + 2).await?;
     assert_eq!(watch.exit_status()?, None);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_namespace_and_a_crd_return_with_and_without_encryption() -> Outcome {
+    for is_encrypted in [false, true] {
+        let fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+        let directory = fixture.cluster.directory().to_owned();
+        let write = |name: &str, content: Value| {
+            let path = directory.join(name);
+            std::fs::write(&path, content.to_string()).map(|()| path.display().to_string())
+        };
+        let provider =
+            json!({"secretbox": {"keys": [{"name": "one", "secret": "A".repeat(43) + "="}]}});
+        let encryption = write(
+            "encryption.json",
+            json!({
+                "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+                "resources": [{"resources": ["*.*"], "providers": [provider]}],
+            }),
+        )?;
+        let flags = Vec::from_iter(
+            is_encrypted.then(|| format!("--encryption-provider-config={encryption}")),
+        );
+        let urls = fixture.cluster.client_urls();
+        let server = ApiServer::start_with_flags(&directory.join("api"), &urls, &flags).await?;
+        let mut controllers = start_controllers(&server, &directory)?;
+        let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        let crd = write(
+            "crd.json",
+            json!({
+                "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+                "metadata": {"name": "widgets.example.com"},
+                "spec": {
+                    "group": "example.com", "scope": "Namespaced", "versions": [version],
+                    "names": {"plural": "widgets", "kind": "Widget"},
+                },
+            }),
+        )?;
+        let widget = |number: u8| json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": format!("w{number}")}});
+        let items = Vec::from_iter((0..5).map(widget));
+        let widgets = write(
+            "widgets.json",
+            json!({"apiVersion": "v1", "kind": "List", "items": items}),
+        )?;
+        // The label is an update that begins no deletion.
+        for line in [
+            "create namespace shop",
+            "wait serviceaccount/default -n shop --for=create --timeout=2m",
+            "label namespace shop team=a",
+            &format!("create -f {crd}"),
+            "wait crd/widgets.example.com --for=condition=Established --timeout=2m",
+            &format!("create -n shop --validate=false -f {widgets}"),
+            "create secret generic token -n shop --from-literal=a=b",
+        ] {
+            kubectl(&server, line).await?;
+        }
+        let before = lifetimes(&server).await?;
+        for (object, selection) in [
+            ("namespace/shop", SELECTION),
+            ("crd/widgets.example.com", CRD_SELECTION),
+        ] {
+            kubectl(&server, &format!("delete {object} --timeout=2m")).await?;
+            let revision = offered_revision(&fixture, selection).await?;
+            let plan = object.replace('/', "-");
+            let line = format!("{selection} --revision {revision} --dry-run --plan {plan}");
+            let output = fixture
+                .expect(&line, 0, "stop kube-controller-manager")
+                .await?;
+            assert_eq!(output.contains("Cannot check"), is_encrypted, "{output}");
+            controllers.stop().await?;
+            fixture
+                .expect(&format!("--resume {plan} --yes"), 0, "Rewound")
+                .await?;
+            controllers = start_controllers(&server, &directory)?;
+            // A new service account shows that the controllers run, and that the namespace accepts objects.
+            kubectl(
+                &server,
+                "delete serviceaccount/default -n shop --wait=false",
+            )
+            .await?;
+            kubectl(
+                &server,
+                "wait serviceaccount/default -n shop --for=create --timeout=2m",
+            )
+            .await?;
+            wait::until("all objects are back", TIMEOUT, async || {
+                let after = lifetimes(&server).await?;
+                ensure!(after == before, "{after}\ninstead of\n{before}");
+                Ok(())
+            })
+            .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the UID and the `deletionTimestamp` of the namespace, the CRD and their objects.
+async fn lifetimes(server: &ApiServer) -> Result<String> {
+    let columns = "-o custom-columns=UID:.metadata.uid,DELETED:.metadata.deletionTimestamp";
+    let owners = kubectl(
+        server,
+        &format!("get namespace/shop crd/widgets.example.com {columns}"),
+    )
+    .await?;
+    let objects = kubectl(server, &format!("get secrets,widgets -n shop {columns}")).await?;
+    Ok(format!("{owners}{objects}"))
+}
+
+async fn offered_revision(fixture: &Fixture, selection: &str) -> Result<String> {
+    let history = fixture.history(selection).await?;
+    println!("{history}");
+    let mut words = history
+        .split_whitespace()
+        .skip_while(|it| *it != "--revision");
+    Ok(words.nth(1).context("no command is offered")?.to_owned())
 }
 
 fn start_controllers(server: &ApiServer, directory: &Path) -> Result<Process> {
@@ -124,7 +232,7 @@ async fn scale(server: &ApiServer, pods: usize) -> Result<()> {
 
 async fn objects(server: &ApiServer) -> Result<BTreeSet<String>> {
     let list = kubectl(server, &format!("get {KINDS} -A -o json")).await?;
-    let list: serde_json::Value = serde_json::from_str(&list)?;
+    let list: Value = serde_json::from_str(&list)?;
     let fields = [
         "/kind",
         "/metadata/namespace",

@@ -2,15 +2,14 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use etcd_client::PutOptions;
+use etcd_client::{DeleteOptions, PutOptions};
 use raftery_e2e::bare::Program;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{environment, etcd, process, wait};
+use raftery_e2e::{etcd, wait};
 use raftery_proto::quotas::Rule;
 use raftery_proto::quotas::quotas_client::QuotasClient;
 
 use super::fixture::{Data, Fixture, PROGRAMS, TIMEOUT};
-use crate::snapshots::isolated;
 
 #[tokio::test]
 async fn missing_keys_return_in_the_order_of_their_creation() -> Outcome {
@@ -37,6 +36,10 @@ async fn missing_keys_return_in_the_order_of_their_creation() -> Outcome {
         .await?;
     assert!(
         output.contains(r"secret\xfe") && output.contains("2 keys with a lease"),
+        "{output}"
+    );
+    assert!(
+        output.contains("/app/lock (has or had a lease)"),
         "{output}"
     );
     let line = format!("{line} --plan it's");
@@ -70,19 +73,142 @@ async fn missing_keys_return_in_the_order_of_their_creation() -> Outcome {
         )
         .await?;
 
-    let undo = output
-        .lines()
-        .last()
-        .unwrap()
-        .replacen("raftery", "\"$0\"", 1)
-        + " --yes";
-    let mut shell = isolated("sh".as_ref());
-    shell.args(["-c", &undo]).arg(environment::raftery()?);
-    process::run(&mut shell.into()).await?;
+    let undo = output.lines().find(|it| it.contains(" --undo ")).unwrap();
+    fixture.paste(&format!("{undo} --yes")).await?;
     assert_eq!(fixture.data().await?, before);
     fixture
         .expect("--resume it's -y", 1, "an undo of this plan has started")
         .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn keys_that_are_deleted_again_return_from_the_plan() -> Outcome {
+    let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+    for number in 0..12 {
+        fixture
+            .set(&format!("/app/{}/{number}", number / 11), Some("old"))
+            .await?;
+    }
+    let mut expected = fixture.data().await?;
+    let line = fixture.delete_all().await? + " --plan p --yes";
+    fixture.expect(&line, 0, " 1 /app/1/\n").await?;
+    fixture.delete_all().await?;
+    fixture.set("/app/0/0", Some("new")).await?;
+    expected.insert("/app/0/0".to_owned(), "new".to_owned());
+    fixture.compact().await?;
+    let output = fixture
+        .expect("--resume p --dry-run", 0, " --from-plan ")
+        .await?;
+    assert_eq!(output.matches("missing    /app/").count(), 11, "{output}");
+    fixture
+        .expect(
+            "--from-plan p --exact --dry-run",
+            0,
+            "only the keys in the saved plan",
+        )
+        .await?;
+    let last = "Rewound 1 of 12 keys (1 changed since): 11 missing, 0 different.\n";
+    let output = fixture.expect("--resume p --yes", 1, last).await?;
+    assert!(output.ends_with(last), "{output}");
+    let again = output
+        .lines()
+        .find(|it| it.contains(" --from-plan "))
+        .unwrap();
+    fixture.paste(&format!("{again} --yes")).await?;
+    assert_eq!(fixture.data().await?, expected);
+    fixture
+        .expect(
+            "--resume p -y",
+            0,
+            "Rewound 12 of 12 keys (1 changed since).\n",
+        )
+        .await?;
+    fixture.delete_all().await?;
+    fixture
+        .expect("--undo p -y", 0, "Restored 12 of 12 keys.\n")
+        .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn objects_that_would_harm_kubernetes_need_a_flag() -> Outcome {
+    let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+    let terminating = r#"{"metadata":{"deletionTimestamp":"2027-01-05T10:00:00Z"}}"#;
+    let crd = "/registry/apiextensions.k8s.io/customresourcedefinitions/a.example.com";
+    let (old, new) = ("k8s:enc:aescbc:v1:old:x", "k8s:enc:aescbc:v1:new:x");
+    // The last field is the flag that overrides a refusal.
+    let cases = [
+        (
+            "/registry/namespaces/a",
+            terminating,
+            "a was already terminating",
+            "--allow-terminating",
+        ),
+        (
+            crd,
+            terminating,
+            "raftery history --endpoint",
+            "--allow-terminating",
+        ),
+        (
+            "/registry/pods/a/a",
+            terminating,
+            "a was already terminating",
+            "",
+        ),
+        (
+            "/registry/namespaces/b",
+            "\0k8s",
+            "1 encrypted or compressed value",
+            "",
+        ),
+        (
+            "/registry/secrets/a/new",
+            new,
+            "1 encrypted or compressed value",
+            "",
+        ),
+        (
+            "/registry/secrets/a/old",
+            old,
+            "encryption key aescbc:v1:old",
+            "--allow-rotated-keys",
+        ),
+        (
+            "/registry/configmaps/a/a",
+            old,
+            "cannot check whether the API server",
+            "",
+        ),
+    ];
+    for (key, value, ..) in cases {
+        fixture.set(key, Some(value)).await?;
+    }
+    let revision = fixture.revision().await?;
+    let all = Some(DeleteOptions::new().with_prefix());
+    fixture.client.delete("/registry/", all).await?;
+    fixture.set("/registry/secrets/b/kept", Some(new)).await?;
+    for (plan, (key, _, text, flag)) in cases.into_iter().enumerate() {
+        let line = format!("--prefix {key} --revision {revision} --plan {plan} --yes");
+        let output = fixture
+            .expect(&line, i32::from(!flag.is_empty()), text)
+            .await?;
+        if !flag.is_empty() {
+            assert!(output.contains(flag), "{output}");
+            fixture
+                .expect(&format!("--resume {plan} --yes"), 1, flag)
+                .await?;
+            assert_eq!(fixture.client.get(key, None).await?.count(), 0);
+            fixture
+                .expect(
+                    &format!("--resume {plan} --yes {flag}"),
+                    0,
+                    "Rewound 1 of 1",
+                )
+                .await?;
+        }
+    }
     Ok(())
 }
 

@@ -54,7 +54,8 @@ async fn wrong_directories_and_a_learner_fail_the_check() -> Outcome {
     check(node, &[&data, &log, &snapshot]).await?;
     let mut snapshot_alone = isolated(&environment::node()?);
     snapshot_alone.args(["check", &snapshot]).current_dir(&typo);
-    run(snapshot_alone).await?;
+    let printed = run(snapshot_alone).await?;
+    assert!(printed.contains("A limit of 64 MiB is enough"), "{printed}");
     assert_eq!(typo.read_dir()?.count(), 0, "a check has left files");
     Ok(())
 }

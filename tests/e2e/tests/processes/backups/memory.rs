@@ -1,0 +1,47 @@
+//! A restore that exceeds the memory limit names a sufficient one.
+
+use anyhow::Context;
+use etcd_client::{GetOptions, Txn, TxnOp};
+use raftery_e2e::outcome::Outcome;
+use raftery_e2e::wait;
+
+use super::program::Backup;
+use super::{back_up, quick_cluster, single};
+use crate::shares::control_group::ControlGroup;
+use crate::snapshots::{TIMEOUT, start_waiting};
+
+/// With 1,000 bytes each, they exceed a limit of 64 MiB.
+const KEYS: i64 = 45_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_limit_completes_a_restore() -> Outcome {
+    let (source, backup) = (single().await?, Backup::in_directory()?);
+    let mut client = source.nodes[0].client().await?;
+    for first in (0..KEYS).step_by(100) {
+        let put = |number| TxnOp::put(format!("/{number:0999}"), "", None);
+        let puts = Vec::from_iter((first..first + 100).map(put));
+        client.txn(Txn::new().and_then(puts)).await?;
+    }
+    back_up(&backup, &source, 0..1).await?;
+    drop(source);
+
+    let group = ControlGroup::limited("restore", 64 << 20)?;
+    let mut target = quick_cluster(1)?;
+    target.nodes[0].control_group = Some(group.directory().into());
+    start_waiting(&mut target).await?;
+    let refusal = backup.restore_into(&target, &[]).await.err();
+    let refusal = format!("{:#}", refusal.context("the backup fits")?);
+    assert!(refusal.contains("memory limit of 64 MiB"), "{refusal}");
+    let (_, advice) = refusal.split_once("A limit of ").context(refusal.clone())?;
+    let limit_mib: u64 = advice.split(' ').next().unwrap_or_default().parse()?;
+    assert!(limit_mib < 100, "{refusal}");
+
+    group.set_limit(limit_mib << 20)?;
+    let restore = async || backup.restore_into(&target, &[]).await;
+    wait::until("the member follows its limit", TIMEOUT, restore).await?;
+    let count = GetOptions::new().with_prefix().with_count_only();
+    let mut client = target.nodes[0].client().await?;
+    assert_eq!(client.get("/", Some(count)).await?.count(), KEYS);
+    assert_eq!(group.oom_kills()?, 0);
+    Ok(())
+}
