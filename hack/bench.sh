@@ -5,6 +5,8 @@
 #
 #   hack/bench.sh --help
 #   hack/bench.sh measure --case paced,snapshot
+#   hack/bench.sh nodes --nodes 5000 --seconds 720 --store
+#   hack/bench.sh record                                                       # the requests that `nodes` replays
 #   OPTIMIZED=0 hack/bench.sh publish --rehearse /tmp/rehearsal
 #   hack/bench.sh headline --parts plain --only put,get
 #   hack/bench.sh starts --baseline "$(hack/released-node.sh c1f489c)"
@@ -46,6 +48,32 @@ go_load() {
   CGO_ENABLED=0 go -C bench/load build -buildvcs=false -trimpath -o "$RAFTERY_BIN_DIR/raftery-load" .
 }
 
+# The harness of `nodes` only samples, so its daily build suffices. A binary that the caller names is not built,
+# and RAFTERY_BENCH_BUILD says what kind of build it is.
+nodes_programs() {
+  local daily=(raftery-bench)
+  build="build of the tests"
+  if [[ ${OPTIMIZED:-1} = 0 || " $* " = *" --help "* ]]; then
+    daily+=(raftery-node raftery)
+  elif [[ -z ${RAFTERY_BENCH_CLI:-} && " $* " != *" --raftery"[\ =]* && " $* " != *" --without-backup "* ]]; then
+    step "building raftery as for a release" env PROFILE=release hack/build.sh raftery
+    export RAFTERY_BENCH_CLI=$RAFTERY_BIN_DIR/release/raftery
+  fi
+  step "building the benchmark" hack/build.sh "${daily[@]}"
+  if [[ -n ${RAFTERY_BENCH_NODE:-} || " $* " = *" --raftery-node"[\ =]* ]]; then
+    build=${RAFTERY_BENCH_BUILD:-"binary of the caller"}
+  elif [ ${#daily[@]} = 1 ]; then
+    optimized_node
+  fi
+}
+
+optimized_node() {
+  step "building the node as for a release" hack/optimized-node.sh
+  RAFTERY_BENCH_NODE=$(hack/optimized-node.sh)
+  export RAFTERY_BENCH_NODE
+  build="profile-guided build"
+}
+
 head=
 [ $# -gt 0 ] || set -- publish
 if [ "$1" = report ]; then
@@ -64,16 +92,19 @@ if [[ $1 = publish && $* != *--rehearse* && $* != *--help* ]]; then
 fi
 prepare_host
 step "building Go programs" hack/tools/build.sh
+if [ "$1" = record ]; then
+  trap - EXIT
+  exec go -C bench/load run ./record "${@:2}"
+fi
 step "building etcd" etcd_alone
-step "building the benchmark and its tools" programs "$1"
+[ "$1" = nodes ] || step "building the benchmark and its tools" programs "$1"
 step "building the load generator in Go" go_load
 build="build of the tests"
+if [ "$1" = nodes ]; then
+  nodes_programs "$@"
 # The console's benchmark runs the programs of the tests.
-if [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
-  step "building the node as for a release" hack/optimized-node.sh
-  RAFTERY_BENCH_NODE=$(hack/optimized-node.sh)
-  export RAFTERY_BENCH_NODE
-  build="profile-guided build"
+elif [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
+  optimized_node
 else
   step "building the node" hack/build.sh raftery-node
 fi
@@ -91,6 +122,6 @@ bench=$RAFTERY_BIN_DIR/raftery-bench
 commit="$(git describe --always --dirty --exclude '*' 2> /dev/null || echo "an unknown commit") ($build)"
 case $* in
   console) exec tests/console/run.sh bench ;;
-  faults* | measure* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
+  nodes* | faults* | measure* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
   *) exec "$bench" "$@" ;;
 esac

@@ -1,5 +1,6 @@
 // Command raftery-load puts one workload on a cluster through etcd's Go client,
 // and prints what it measured as one line of JSON. `raftery-bench compare` runs it.
+// `raftery-load nodes` replays the load of a Kubernetes cluster instead.
 package main
 
 import (
@@ -17,6 +18,8 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"raftery.dev/bench/load/nodes"
 )
 
 const connectTimeout = 5 * time.Second
@@ -54,6 +57,10 @@ var workloads = map[string]workload{
 }
 
 func main() {
+	if len(os.Args) > 1 && os.Args[1] == "nodes" {
+		exitOn(nodes.Main(os.Args[2:]))
+		return
+	}
 	var s settings
 	flag.StringVar(&s.endpoints, "endpoints", "", "client `URLs` of the members, with commas")
 	flag.StringVar(&s.workload, "workload", "put", strings.Join(slices.Sorted(maps.Keys(workloads)), ", "))
@@ -90,6 +97,10 @@ func main() {
 	default:
 		err = load(s)
 	}
+	exitOn(err)
+}
+
+func exitOn(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "raftery-load:", err)
 		os.Exit(1)

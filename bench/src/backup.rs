@@ -1,7 +1,7 @@
 //! `backup`: the recovery point and the memory of a continuous backup, and what it costs the cluster.
 
 mod rewind;
-mod runner;
+pub(crate) mod runner;
 
 use std::collections::HashMap;
 use std::process::ExitCode;

@@ -16,12 +16,14 @@ pub(crate) enum Case {
     Tls,
     /// 400 puts, gets or keep-alives a second, and single requests
     Paced,
-    /// Kubernetes' load at 300 requests a second
-    Kubernetes,
-    /// Finds the highest rate of that load that etcd sustains without a queue
-    KubernetesSearch,
-    /// Kubernetes' load at that rate
-    KubernetesPeak,
+    /// A short run of the command `nodes`, with 300 writes a second
+    #[value(aliases = ["kubernetes", "kubernetes-search", "kubernetes-peak"])]
+    #[serde(
+        alias = "kubernetes",
+        alias = "kubernetes-search",
+        alias = "kubernetes-peak"
+    )]
+    Nodes,
     /// The latency at each member, with round trips of 6 ms
     Zones,
     /// Three members restore a snapshot
@@ -89,13 +91,13 @@ pub(crate) struct Sizes {
     /// Duration of the load in large-data
     #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.minutes, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) minutes: u64,
-    /// Number of pods in api-server and in Kubernetes' load
+    /// Number of pods in api-server
     #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.pods, value_parser = clap::value_parser!(u64).range(100..=300_000))]
     pub(crate) pods: u64,
     /// Measured time of each workload in the published cases; some measure a multiple of it
     #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.seconds, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub(crate) seconds: u64,
-    /// Requests a second in kubernetes-peak [default: the result of kubernetes-search]
+    /// Writes a second in nodes, which decide about the number of nodes [default: 300]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
     pub(crate) rate: Option<u32>,
     /// Use a hundredth of the keys and a tenth of each pause in the published cases, as a smoke test
@@ -125,13 +127,10 @@ impl Sizes {
 impl Case {
     /// The published cases, with the seconds that their data takes to prepare, and those of one round of all systems.
     /// The latter are the sum of the pauses and measured times, plus estimates for starts and fills on two cores.
-    pub(crate) const PUBLISHED: [(Self, u32, u32); 18] = [
+    pub(crate) const PUBLISHED: [(Self, u32, u32); 15] = [
         (Self::Saturated, 0, 2 * (3 + 3 * 5) + 5 + 14),
-        (Self::Tls, 0, 2 * (3 + 5) + 4),
+        (Self::Tls, 0, 2 * (3 + 5) + 14),
         (Self::Paced, 0, 2 * (3 + 5 * 5) + 3 * 2 + 5),
-        (Self::Kubernetes, 0, 2 * 10 + 2 + 14),
-        (Self::KubernetesSearch, 0, 5 * (10 + 7)),
-        (Self::KubernetesPeak, 0, 2 * 10 + 2 + 14),
         (Self::Zones, 0, 2 * (3 + 4 * 5) + 2 * 2 + 5),
         (Self::Snapshot, 25, 45),
         (Self::Restart, 0, 2 * (3 + 3) + 9),
@@ -176,14 +175,11 @@ impl Case {
         match self {
             Self::Saturated
             | Self::Paced
-            | Self::Kubernetes
-            | Self::KubernetesPeak
             | Self::Zones
             | Self::Snapshot
             | Self::Restart
             | Self::BackupRestore => &[Raftery, Etcd, Limit],
             Self::LeaderKilled | Self::LeaderFrozen | Self::Loss => &[Raftery, Etcd, TunedEtcd],
-            Self::KubernetesSearch => &[Etcd],
             Self::LargeCopies => &[Raftery],
             _ => &[Raftery, Etcd],
         }
@@ -191,7 +187,7 @@ impl Case {
 
     pub(crate) fn rounds(self) -> u32 {
         match self {
-            Self::KubernetesSearch | Self::BackupRestore | Self::MillionKeys => 1,
+            Self::BackupRestore | Self::MillionKeys => 1,
             _ => 3,
         }
     }
@@ -219,16 +215,11 @@ impl Case {
             Self::Saturated => "256 callers on 16 connections each send one request at a time, for 100,000 keys with values of 256 bytes.\n\
                 For watch events, 16 callers write while 256 watchers follow all keys.\n\
                 The limit is the same client with three gRPC servers that do nothing.".into(),
-            Self::Tls => "With mutual TLS, the client and peer ports require certificates.".into(),
+            Self::Tls => "The same puts follow with mutual TLS on the client and peer ports.".into(),
             Self::Paced => "The client sends 400 requests a second to all members, at random intervals. Values have 1,500 bytes.\n\
                 A single request follows a pause of 20 ms. The limit is a program that makes only the unavoidable system calls:\n\
                 its leader receives a request, sends it to the followers and responds, and each member syncs each write once.".into(),
-            Self::Kubernetes => format!("The client sends the requests of kube-apiserver at a fixed rate: 70 % conditional updates of {pods} objects of 1 to 8 KiB,\n\
-                20 % gets, and 10 % new keys with leases. Three connections watch all objects. The client also lists a tenth of the objects\n\
-                every second, and compacts every two seconds. The limit covers only the system calls of the writes and gets."),
-            Self::KubernetesSearch => "A bisection from 100 to 6,400 requests a second finds the highest rate that etcd sustains without a queue.\n\
-                At that rate, etcd completes at least 98 % of the offered requests in the measured time, with a median latency of at most 20 ms.".into(),
-            Self::KubernetesPeak => "Both systems get Kubernetes' load at the same rate.".into(),
+            Self::Nodes => "Five API servers send the recorded requests of kube-apiserver, with mutual TLS and a running backup.".into(),
             Self::Zones => "Proxies add a round trip of 6 ms between the members. The client sends 300 requests a second to one member at a time.\n\
                 The limit is one round trip, plus one sync for a put.".into(),
             Self::Snapshot => format!("Three members restore a snapshot with {megabytes} MB of random 4 kB values, which `raftery snapshot save` wrote. The time ends\n\

@@ -51,12 +51,7 @@ impl Rig {
         Ok(source)
     }
 
-    pub(crate) async fn run(
-        &self,
-        id: TrialId,
-        source: &TempDir,
-        earlier: &[TrialResult],
-    ) -> Result<TrialResult> {
+    pub(crate) async fn run(&self, id: TrialId, source: &TempDir) -> Result<TrialResult> {
         self.progress.print(&id.label());
         // The disk must not be busy with the files of the previous trial.
         rustix::fs::syncfs(std::fs::File::open(source)?)?;
@@ -65,9 +60,7 @@ impl Rig {
             Case::Saturated => trial.saturated().await?,
             Case::Tls => trial.tls().await?,
             Case::Paced => trial.paced().await?,
-            Case::Kubernetes => trial.kubernetes(300).await?,
-            Case::KubernetesSearch => trial.search_rate().await?,
-            Case::KubernetesPeak => trial.kubernetes(self.peak_rate(earlier)?).await?,
+            Case::Nodes => trial.nodes().await?,
             Case::Zones => trial.each_zone().await?,
             Case::Snapshot => trial.restore_snapshot(source.path()).await?,
             Case::BackupRestore => trial.restore_backup(source.path()).await?,
@@ -104,18 +97,9 @@ impl Rig {
             id,
             readings: trial.readings,
             timeline,
+            workload: trial.workload,
+            commit: None,
         })
-    }
-
-    fn peak_rate(&self, earlier: &[TrialResult]) -> Result<u32> {
-        let search = earlier
-            .iter()
-            .find(|it| it.id.case == Case::KubernetesSearch);
-        let found = search.and_then(|it| Some(it.readings.first()?.value as u32));
-        self.sizes
-            .rate
-            .or(found)
-            .context("the rate is unknown, because kubernetes-search has no result")
     }
 
     fn trial(&self, case: Case, column: Column) -> Result<Trial<'_>> {
@@ -137,6 +121,7 @@ impl Rig {
             column,
             system,
             readings: Vec::new(),
+            workload: None,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Certificates for mutual TLS. Both systems get the same files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use raftery_rig::certificates::{Ca, profile};
@@ -18,6 +18,8 @@ pub(crate) struct Certificates {
     pub(crate) client: Tls,
     /// The same as arguments of the load generator in Go.
     pub(crate) client_arguments: [String; 3],
+    /// The same as environment variables of `raftery`.
+    pub(crate) client_environment: [(String, PathBuf); 3],
     _directory: TempDir,
 }
 
@@ -39,6 +41,8 @@ impl Certificates {
             arguments,
             client: client.tls()?,
             client_arguments: (client.flags("")).map(|(flag, path)| format!("-{flag}={path}")),
+            client_environment: (client.environment())
+                .map(|(name, path)| (name.to_owned(), path.to_owned())),
             _directory: directory,
         })
     }

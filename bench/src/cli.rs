@@ -8,9 +8,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::case::{Case, Sizes};
 use crate::case_choice::CaseChoice;
+use crate::cluster::System;
 use crate::contender::Contender;
 use crate::cost_case::CostCase;
 use crate::go_workload::GoWorkload;
+use crate::mix::Mix;
 use crate::workload::Workload;
 
 /// Benchmarks Raftery and etcd on this machine.
@@ -36,9 +38,21 @@ as long as the binaries are the same.")]
     /// Measure single cases, with etcd and the physical limit in the same run
     #[command(after_help = "\
 Examples:
-  raftery-bench measure --case paced,kubernetes --baseline old/raftery-node
+  raftery-bench measure --case paced,nodes --baseline old/raftery-node
   raftery-bench measure --case backup-restore --megabytes 1000")]
     Measure(MeasureArgs),
+    /// Replay the recorded load of kube-apiserver for a Kubernetes cluster of N nodes
+    #[command(after_help = "\
+Examples:
+  raftery-bench nodes --nodes 5000                           one minute, both systems
+  raftery-bench nodes --search --mix leases --nodes 20000    the largest sustained count
+  raftery-bench nodes --nodes 5000 --seconds 720 --store     a result for the pages
+
+Five API servers watch with previous values, over mutual TLS. Each node has a Lease, a Node and ten
+Pods, and gets a new Pod with four Events every 100 s. The members share one core; the load generator
+and a backup get the others. A load is sustained if no request fails, the p99 of writes is below
+100 ms, and watches lose nothing and lag by less than 1 s. The exit code is 0 either way.")]
+    Nodes(NodesArgs),
     /// Compare Raftery and etcd under the load of Go's client, with servers and load on separate cores
     #[command(after_help = "\
 Examples:
@@ -111,7 +125,7 @@ code is 1 if an acknowledged put was lost, a read was stale, or a case couldn't 
     Faults(FaultsArgs),
     /// Write benchmarks.md, faults.md, their plots and the README's figures from the stored run; measures nothing
     Report {
-        /// Directory that holds benchmarks/run.json, two levels below the README
+        /// Directory that holds benchmarks/run.json and benchmarks/nodes.json, two levels below the README
         #[arg(value_name = "DIR", default_value = "docs/reference")]
         directory: PathBuf,
     },
@@ -231,9 +245,64 @@ pub(crate) struct MeasureArgs {
     pub(crate) rounds: Option<u32>,
     #[command(flatten)]
     pub(crate) sizes: Sizes,
+    /// Replace the trials of these published cases in DIR/benchmarks/run.json. The pages then name their commit
+    #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = "docs/reference", requires = "commit", conflicts_with_all = ["baseline", "without_etcd", "rounds"])]
+    pub(crate) store: Option<PathBuf>,
     /// Store the results in DIR/measurements
     #[arg(long, value_name = "DIR")]
     pub(crate) write_docs: Option<PathBuf>,
+    /// Commit and kind of the measured build, which is stored with the results
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) commit: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NodesArgs {
+    #[command(flatten)]
+    pub(crate) paths: ProgramPaths,
+    /// Path of raftery, which runs the backup [default: $RAFTERY_BIN_DIR/raftery]
+    #[arg(long, value_name = "PATH", env = "RAFTERY_BENCH_CLI")]
+    pub(crate) raftery: Option<PathBuf>,
+    /// Path of the program in bench/load [default: $RAFTERY_BIN_DIR/raftery-load]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) go_load: Option<PathBuf>,
+    /// Numbers of Kubernetes nodes, one for each run. A search begins with the first
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "5000", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) nodes: Vec<u32>,
+    /// The objects that are written
+    #[arg(long, value_enum, default_value = "full")]
+    pub(crate) mix: Mix,
+    /// Measured time of each run. From 120 s on, a run includes a list of all Pods
+    #[arg(long, default_value = "60", value_parser = parse_seconds)]
+    pub(crate) seconds: Duration,
+    /// Interval between compactions. The first interval only notes a revision [default: 300; in a
+    /// search, 5/12 of --seconds]
+    #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
+    pub(crate) compact_every: Option<Duration>,
+    /// Number of members
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
+    pub(crate) members: u8,
+    /// Measure only these systems
+    #[arg(
+        long,
+        value_name = "SYSTEMS",
+        value_delimiter = ',',
+        value_enum,
+        default_value = "raftery,etcd"
+    )]
+    pub(crate) systems: Vec<System>,
+    /// Find the largest sustained number of nodes, to within a quarter. A run ends once it has failed
+    #[arg(long, conflicts_with = "faults")]
+    pub(crate) search: bool,
+    /// Kill the leader and restart it, and later replace a member. Clients repeat failed requests
+    #[arg(long)]
+    pub(crate) faults: bool,
+    /// Run no backup
+    #[arg(long, conflicts_with = "store")]
+    pub(crate) without_backup: bool,
+    /// Add each result to DIR/benchmarks/nodes.json, replacing one with the same parameters
+    #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = "docs/reference", requires = "commit")]
+    pub(crate) store: Option<PathBuf>,
     /// Commit and kind of the measured build, which is stored with the results
     #[arg(long, value_name = "TEXT")]
     pub(crate) commit: Option<String>,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use clap::ValueEnum;
 use raftery_rig::launcher::{self, PortRetry};
 use raftery_rig::process::Process;
 use raftery_rig::proxy::{Network, NodeAddress};
@@ -23,7 +24,7 @@ use member::Member;
 use raftery_rig::procfs;
 
 /// A measured system.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum System {
     Raftery,

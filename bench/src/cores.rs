@@ -40,4 +40,13 @@ impl Cores {
         sched_setaffinity(None, &self.all).context("cannot choose cores")?;
         done
     }
+
+    /// Like [`Self::on`], for work that doesn't wait. The thread then returns to the cores that it had.
+    pub(crate) fn briefly_on(cores: CpuSet, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let before = sched_getaffinity(None).context("cannot read the cores of this process")?;
+        sched_setaffinity(None, &cores).context("cannot choose cores")?;
+        let done = work();
+        sched_setaffinity(None, &before).context("cannot choose cores")?;
+        done
+    }
 }

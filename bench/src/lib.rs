@@ -36,6 +36,8 @@ mod load;
 mod login_cost;
 mod machine;
 mod measure;
+mod mix;
+mod nodes;
 mod noise;
 mod programs;
 mod progress;
@@ -71,6 +73,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode> {
         Command::Starts(args) => starts::starts(args).await,
         Command::Cloud(args) => measure::cloud(args).await,
         Command::Measure(args) => measure::measure(args).await,
+        Command::Nodes(args) => nodes::nodes(args).await,
         Command::Publish(args) => publish::publish(args).await,
         Command::Compare(args) => compare::compare(args).await,
         Command::Load(args) => run_load(args).await,

@@ -9,7 +9,8 @@ use crate::cases::Rig;
 use crate::cli::MeasureArgs;
 use crate::progress::Progress;
 use crate::readings::Figure;
-use crate::report;
+use crate::record::Record;
+use crate::{report, results};
 
 pub(crate) async fn cloud(mut args: MeasureArgs) -> Result<ExitCode> {
     if args.case.is_empty() {
@@ -25,13 +26,14 @@ pub(crate) async fn measure(args: MeasureArgs) -> Result<ExitCode> {
         !cases.is_empty(),
         "no case is selected; add --case, whose values --help lists"
     );
-    if cases.contains(&Case::KubernetesPeak) && args.sizes.rate.is_none() {
-        ensure!(
-            !args.without_etcd,
-            "kubernetes-peak needs etcd to find its rate; add --rate"
-        );
-        cases.retain(|case| *case != Case::KubernetesSearch);
-        cases.insert(0, Case::KubernetesSearch);
+    cases.dedup();
+    let record_file = args.store.as_ref().map(|it| it.join(report::RECORD_FILE));
+    let record = record_file
+        .as_deref()
+        .map(results::read::<Record>)
+        .transpose()?;
+    if let Some(record) = &record {
+        record.check_replaceable(&cases, args.sizes)?;
     }
     let rig = Rig {
         paths: args.paths,
@@ -41,16 +43,16 @@ pub(crate) async fn measure(args: MeasureArgs) -> Result<ExitCode> {
         progress: Progress::start(),
     };
     let (mut code, mut trials) = (ExitCode::SUCCESS, Vec::new());
-    for case in cases {
-        let (mut columns, mut rounds) = (case.columns().to_vec(), case.rounds());
-        if case != Case::KubernetesSearch {
-            columns.retain(|it| !args.without_etcd || it.contender().system().is_raftery());
-            columns.extend(rig.baseline.as_ref().map(|_| Column::Baseline));
-            rounds = args.rounds.unwrap_or(rounds);
-        }
+    for &case in &cases {
+        let (mut columns, rounds) = (
+            case.columns().to_vec(),
+            args.rounds.unwrap_or(case.rounds()),
+        );
+        columns.retain(|it| !args.without_etcd || it.contender().system().is_raftery());
+        columns.extend(rig.baseline.as_ref().map(|_| Column::Baseline));
         let (source, first) = (rig.prepare(case).await?, trials.len());
         for id in TrialId::all(case, &columns, rounds) {
-            match rig.run(id, &source, &trials).await {
+            match rig.run(id, &source).await {
                 Ok(result) => trials.push(result),
                 Err(error) => {
                     println!("! {} failed: {error:#}", id.label());
@@ -69,6 +71,11 @@ pub(crate) async fn measure(args: MeasureArgs) -> Result<ExitCode> {
             let values = serde_json::json!({"commit": args.commit, "description": description, "trials": trials[first..]});
             report::store_measurement(&values, directory, &name)?;
         }
+    }
+    if let Some((mut record, file)) = record.zip(record_file) {
+        record.replace(&cases, trials, args.commit.as_deref())?;
+        results::write(&record, &file)?;
+        println!("wrote {}; run `hack/bench.sh report`", file.display());
     }
     Ok(code)
 }

@@ -204,7 +204,7 @@ impl Run {
     async fn measure(&mut self, id: TrialId, source: &TempDir) -> Result<bool> {
         for attempt in 1..=ATTEMPTS_MAX {
             let counters = Counters::now()?;
-            let outcome = self.rig.run(id, source, &self.record.trials).await;
+            let outcome = self.rig.run(id, source).await;
             let noise = counters.noise_since()?;
             self.binaries.check_unchanged()?;
             self.rig.progress.print(&format!("  {noise}"));

@@ -41,9 +41,16 @@ pub(crate) struct TrialResult {
     pub(crate) readings: Vec<Reading>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timeline: Option<PutRateTimeline>,
+    /// The load, in cases whose rows readers compare with those of another case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) workload: Option<String>,
+    /// The commit and the kind of build, if the trial was measured after the rest of its run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) commit: Option<String>,
 }
 
 /// One figure of a case, with the values of all systems and rounds.
+#[derive(Clone)]
 pub(crate) struct Figure {
     pub(crate) case: Case,
     pub(crate) name: String,
@@ -148,7 +155,15 @@ impl Figure {
 
     /// Returns whether Raftery's median is worse than every round of `other`, and than its median by more than a tie.
     pub(crate) fn loses_to(&self, other: Column) -> bool {
-        let both = self.spread(Column::Raftery).zip(self.spread(other));
+        self.is_worse(Column::Raftery, other)
+    }
+
+    pub(crate) fn beats(&self, other: Column) -> bool {
+        self.is_worse(other, Column::Raftery)
+    }
+
+    fn is_worse(&self, own: Column, other: Column) -> bool {
+        let both = self.spread(own).zip(self.spread(other));
         both.is_some_and(|(own, other)| match self.unit.is_more_better() {
             true => own.median < other.min.min(other.median / TIE_FACTOR),
             false => own.median > other.max.max(other.median * TIE_FACTOR),

@@ -1,11 +1,11 @@
 //! The stored results of `publish`, from which the pages are generated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::case::{Case, Sizes, TrialId};
+use crate::case::{Case, Column, Sizes, TrialId};
 use crate::noise::Noise;
 use crate::readings::TrialResult;
 use crate::results::Stamp;
@@ -92,12 +92,56 @@ impl Record {
         }
     }
 
-    /// Discards the trials of these cases, and those that depend on them.
+    /// Discards the trials of these cases.
     pub(crate) fn forget(&mut self, cases: &[Case]) {
-        let has_search = cases.contains(&Case::KubernetesSearch);
-        self.trials.retain(|it| {
-            !(cases.contains(&it.id.case) || has_search && it.id.case == Case::KubernetesPeak)
-        });
+        self.trials.retain(|it| !cases.contains(&it.id.case));
+    }
+
+    pub(crate) fn check_replaceable(&self, cases: &[Case], sizes: Sizes) -> Result<()> {
+        let is_published = |case| Case::PUBLISHED.iter().any(|it| it.0 == case);
+        if let Some(case) = cases.iter().find(|it| !is_published(**it)) {
+            bail!(
+                "the stored run has no case {}; leave out --store",
+                case.name()
+            );
+        }
+        ensure!(
+            sizes == self.sizes,
+            "the stored run has other sizes; leave out --store or the options that change them"
+        );
+        Ok(())
+    }
+
+    /// Takes trials that were measured later. Fails unless they are complete.
+    pub(crate) fn replace(
+        &mut self,
+        cases: &[Case],
+        trials: Vec<TrialResult>,
+        commit: Option<&str>,
+    ) -> Result<()> {
+        self.forget(cases);
+        self.trials
+            .extend(trials.into_iter().map(|trial| TrialResult {
+                commit: commit.map(str::to_owned),
+                ..trial
+            }));
+        let incomplete = self.incomplete_cases();
+        ensure!(
+            incomplete.is_empty(),
+            "nothing was stored, because trials of {} have failed",
+            incomplete.join(", ")
+        );
+        Ok(())
+    }
+
+    /// Returns whether both cases have measured one known workload on one build.
+    pub(crate) fn is_comparable(&self, cases: [Case; 2]) -> bool {
+        let own = self
+            .trials
+            .iter()
+            .filter(|it| cases.contains(&it.id.case) && it.id.column != Column::Limit);
+        let setups = BTreeSet::from_iter(own.map(|it| (&it.workload, &it.commit)));
+        matches!(Vec::from_iter(setups)[..], [(Some(_), _)])
     }
 }
 
@@ -127,6 +171,8 @@ pub(crate) mod tests {
                 id,
                 readings: Vec::new(),
                 timeline: None,
+                workload: Some("puts".into()),
+                commit: None,
             })
             .collect();
         record
@@ -179,10 +225,7 @@ pub(crate) mod tests {
         let mut record = complete();
         let lost = record.trials.remove(4).id;
         assert_eq!(record.missing(lost.case), [lost]);
-        record.forget(&[Case::KubernetesSearch]);
-        assert_eq!(
-            record.incomplete_cases(),
-            ["saturated", "kubernetes-search", "kubernetes-peak"]
-        );
+        record.forget(&[Case::Zones]);
+        assert_eq!(record.incomplete_cases(), ["saturated", "zones"]);
     }
 }

@@ -17,9 +17,9 @@ use crate::programs::Programs;
 
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) struct BackupProcess {
-    pub(super) process: Process,
-    pub(super) destination: PathBuf,
+pub(crate) struct BackupProcess {
+    pub(crate) process: Process,
+    pub(crate) destination: PathBuf,
     status_url: String,
     _directory: TempDir,
 }
@@ -31,10 +31,18 @@ impl BackupProcess {
         cluster: &Cluster,
         flags: &[&str],
     ) -> Result<Self> {
+        Self::start_with(raftery(args, programs, cluster)?, programs, flags)
+    }
+
+    /// `command` is `raftery` without arguments.
+    pub(crate) fn start_with(
+        mut command: Command,
+        programs: &Programs,
+        flags: &[&str],
+    ) -> Result<Self> {
         let directory = tempfile::tempdir_in(programs.directory())?;
         let address = format!("127.0.0.1:{}", free_port());
         let destination = std::path::absolute(directory.path().join("backup"))?;
-        let mut command = raftery(args, programs, cluster)?;
         command.args(["backup", "run"]).arg(&destination);
         command
             .args(["--interval=10s", "--listen", &address])
@@ -48,11 +56,15 @@ impl BackupProcess {
         })
     }
 
-    /// Fails if the backup reports an error.
-    pub(super) async fn status(&self) -> Result<Value> {
+    pub(crate) async fn any_status(&self) -> Result<Value> {
         let page = http::get(&self.status_url).await;
         let (_, page) = page.with_context(|| self.process.last_log_lines())?;
-        let status: Value = serde_json::from_str(&page)?;
+        Ok(serde_json::from_str(&page)?)
+    }
+
+    /// Fails if the backup reports an error.
+    pub(super) async fn status(&self) -> Result<Value> {
+        let status = self.any_status().await?;
         ensure!(
             status["errors"][0].is_null(),
             "the backup fails: {}",
@@ -62,7 +74,7 @@ impl BackupProcess {
     }
 
     /// Waits until a field of the status has a value.
-    pub(super) async fn wait_for(&self, field: &str) -> Result<()> {
+    pub(crate) async fn wait_for(&self, field: &str) -> Result<()> {
         let has_value = async || {
             let status = self.status().await?;
             ensure!(!status[field].is_null(), "the status is {status}");
@@ -73,13 +85,18 @@ impl BackupProcess {
     }
 }
 
-/// Returns a command for this cluster, whatever the environment names.
 pub(super) fn raftery(
     args: &BackupArgs,
     programs: &Programs,
     cluster: &Cluster,
 ) -> Result<Command> {
     let mut command = Command::new(programs.raftery(args.raftery.as_deref())?);
+    connect(&mut command, programs, cluster);
+    Ok(command)
+}
+
+/// Makes `raftery` use this cluster, whatever the environment names.
+pub(crate) fn connect(command: &mut Command, programs: &Programs, cluster: &Cluster) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ETCDCTL_") {
             command.env_remove(name);
@@ -87,5 +104,7 @@ pub(super) fn raftery(
     }
     command.env_remove("RAFTERY_ENDPOINT");
     command.env("ETCDCTL_ENDPOINTS", cluster.endpoints().join(","));
-    Ok(command)
+    if let Some(certificates) = &programs.certificates {
+        command.envs(certificates.client_environment.clone());
+    }
 }

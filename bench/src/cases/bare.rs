@@ -33,8 +33,8 @@ pub(super) enum Request {
 pub(super) struct BareCluster<'a> {
     pub(super) directory: &'a Path,
     pub(super) cores: CpuSet,
-    /// The client repeats these requests, one at a time.
-    pub(super) mix: &'a [Request],
+    /// The client repeats this request, one at a time.
+    pub(super) request: Request,
     pub(super) count: u32,
     pub(super) interval: Duration,
     pub(super) round_trip: Duration,
@@ -81,7 +81,7 @@ impl BareCluster<'_> {
     }
 
     fn requests(&self) -> impl Iterator<Item = Request> {
-        self.mix.iter().copied().cycle().take(self.count as usize)
+        std::iter::repeat_n(self.request, self.count as usize)
     }
 
     fn send(&self, mut leader: TcpStream) -> Result<Vec<Duration>> {

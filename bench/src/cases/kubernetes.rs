@@ -9,6 +9,11 @@ use raftery_rig::api_server::{self, Access};
 use raftery_rig::process::Process;
 
 use super::trial::Trial;
+use crate::certificates::Certificates;
+use crate::cores::Cores;
+use crate::nodes::SHORT_COMPACTION_SHARE;
+use crate::nodes::result::{Mix, Parameters};
+use crate::nodes::trial::Setup;
 use crate::programs::tool;
 use crate::readings::Unit;
 use crate::wire::Connection;
@@ -16,9 +21,42 @@ use crate::wire::Connection;
 const POD_BYTES: u64 = 20_000;
 /// After so many random updates for each pod, rewrites free as much as is written.
 const AGEING_UPDATES: u32 = 3;
+/// The writes a second that one node causes: its Lease, its status, and five for a Pod with four Events.
+const NODE_WRITES: f64 = 1.0 / 10.0 + 1.0 / 300.0 + 9.0 / 100.0;
 const MIB: f64 = (1 << 20) as f64;
 
 impl Trial<'_> {
+    pub(super) async fn nodes(&mut self) -> Result<()> {
+        self.programs.certificates = Some(Certificates::create(self.programs.directory())?);
+        let setup = Setup {
+            programs: &self.programs,
+            go_load: self.programs.go_load(None)?,
+            raftery: Some(self.programs.raftery(self.cli.as_deref())?),
+            cores: Cores::split(1)?,
+            progress: self.progress,
+            gives_up: false,
+        };
+        let seconds = 2.0 * self.sizes.seconds as f64;
+        let parameters = Parameters {
+            system: self.system,
+            nodes: (f64::from(self.sizes.rate.unwrap_or(300)) / NODE_WRITES) as u32,
+            mix: Mix::Full,
+            members: 3,
+            seconds,
+            compact_every_seconds: seconds * SHORT_COMPACTION_SHARE,
+            has_faults: false,
+        };
+        let result = setup.run(parameters).await?;
+        let (load, usage) = (result.load, result.usage);
+        ensure!(load.first_error.is_empty(), "{}", load.first_error);
+        self.note("Share of a core", usage.cores * 100.0, Unit::Percent);
+        self.note("Memory", usage.memory_bytes / MIB, Unit::Mebibytes);
+        self.note("Write: p50", load.write_p50_ms, Unit::Millis);
+        self.note("Write: p99", load.write_p99_ms, Unit::Millis);
+        self.note("Watch lag: p99", load.watch_lag_p99_ms, Unit::Millis);
+        Ok(())
+    }
+
     /// Returns the options for pods that take half of `--megabytes`. Their history takes the other half.
     pub(super) fn large_pods(&self) -> String {
         format!(

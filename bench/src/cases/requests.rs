@@ -9,7 +9,7 @@ use raftery_rig::process::Process;
 use raftery_rig::proxy::{Link, Shape};
 
 use super::bare::{BareCluster, Cost, Request, SMALL_BYTES};
-use super::trial::{SETTLE_TIME, Trial, wait_until_listening};
+use super::trial::{Trial, wait_until_listening};
 use crate::case::Column;
 use crate::certificates::Certificates;
 use crate::cluster::{Cluster, ClusterSettings};
@@ -19,51 +19,51 @@ use crate::readings::Unit;
 
 const PACED_RATE: u32 = 400;
 const PACED_BYTES: usize = 1_500;
-/// The mean size of an object in Kubernetes' load.
-const OBJECT_BYTES: usize = 4_608;
 const ROUND_TRIP: Duration = Duration::from_millis(6);
 const ROLES: [&str; 3] = ["the leader", "the first follower", "the second follower"];
-const SEARCHED_RATES: (f64, f64) = (100.0, 6_400.0);
-/// These steps find the rate to within 14 %.
-const SEARCH_STEPS: u32 = 5;
-/// A higher median latency means that requests wait in a queue.
-const UNQUEUED_P50_US_MAX: f64 = 20_000.0;
-const SUSTAINED_SHARE_MIN: f64 = 0.98;
 
 /// The client URLs and the process IDs of the servers.
 type Servers = (Vec<String>, Vec<u32>);
 
 impl Trial<'_> {
     pub(super) async fn saturated(&mut self) -> Result<()> {
-        let size = format!("-keys={} -connections=16", self.keys(100_000));
+        let size = self.saturated_size();
         if self.column == Column::Limit {
             let outcome = self.put_on_floor(&size).await?;
             self.note_saturated("Puts", &outcome);
             return Ok(());
         }
-        let (_cluster, servers) = self.start_pinned().await?;
-        self.fill(&servers.0[0], &size).await?;
-        for (title, workload) in [("Puts", "put"), ("Linearizable gets", "get")] {
-            let outcome = self.load_pinned(&servers, workload, &size).await?;
-            self.note_saturated(title, &outcome);
-        }
+        let (_cluster, servers) = self.saturate_with_puts("Puts").await?;
+        let gets = self.load_pinned(&servers, "get", &size).await?;
+        self.note_saturated("Linearizable gets", &gets);
         let events = self.load_pinned(&servers, "watch", &size).await?;
         self.note("Watch events per second", events.per_second(), Unit::Rate);
         Ok(())
     }
 
     pub(super) async fn tls(&mut self) -> Result<()> {
-        let certificates = Certificates::create(self.programs.directory())?;
-        let options = format!(
-            "-connections=16 {}",
-            certificates.client_arguments.join(" ")
-        );
-        self.programs.certificates = Some(certificates);
-        let (_cluster, servers) = self.start_pinned().await?;
-        tokio::time::sleep(self.pause(SETTLE_TIME)).await;
+        self.programs.certificates = Some(Certificates::create(self.programs.directory())?);
+        self.saturate_with_puts("Puts with mutual TLS")
+            .await
+            .map(drop)
+    }
+
+    fn saturated_size(&self) -> String {
+        format!("-keys={} -connections=16", self.keys(100_000))
+    }
+
+    /// Both rows of saturated puts come from here, so that they differ only in TLS.
+    async fn saturate_with_puts(&mut self, title: &str) -> Result<(Cluster, Servers)> {
+        let mut options = self.saturated_size();
+        self.workload = Some(format!("fill, put {options}"));
+        if let Some(certificates) = &self.programs.certificates {
+            options += &format!(" {}", certificates.client_arguments.join(" "));
+        }
+        let (cluster, servers) = self.start_pinned().await?;
+        self.fill(&servers.0[0], &options).await?;
         let outcome = self.load_pinned(&servers, "put", &options).await?;
-        self.note_saturated("Puts with mutual TLS", &outcome);
-        Ok(())
+        self.note_saturated(title, &outcome);
+        Ok((cluster, servers))
     }
 
     pub(super) async fn paced(&mut self) -> Result<()> {
@@ -78,7 +78,7 @@ impl Trial<'_> {
         ];
         if self.column == Column::Limit {
             for (title, _, request) in kinds {
-                let cost = self.bare(&[request], PACED_RATE, Duration::ZERO).await?;
+                let cost = self.bare(request, PACED_RATE, Duration::ZERO).await?;
                 self.note_request(title, &cost);
             }
             return Ok(());
@@ -100,65 +100,14 @@ impl Trial<'_> {
         Ok(())
     }
 
-    pub(super) async fn kubernetes(&mut self, rate: u32) -> Result<()> {
-        let cost = if self.column == Column::Limit {
-            let mut mix = [Request::Write(OBJECT_BYTES); 5];
-            mix[0] = Request::Read(OBJECT_BYTES);
-            self.bare(&mix, rate, Duration::ZERO).await?
-        } else {
-            let outcome = self.kubernetes_load(rate).await?;
-            self.note("Requests per second", outcome.per_second(), Unit::Rate);
-            self.note(
-                "Client's CPU time per request",
-                outcome.load_micros(),
-                Unit::Micros,
-            );
-            cost_of(&outcome)
-        };
-        self.note_request("Request", &cost);
-        Ok(())
-    }
-
-    pub(super) async fn search_rate(&mut self) -> Result<()> {
-        let ((mut low, mut high), mut found) = (SEARCHED_RATES, None);
-        for _ in 0..SEARCH_STEPS {
-            let rate = ((low * high).sqrt() / 10.0).round() * 10.0;
-            let (is_sustained, seen) = match self.kubernetes_load(rate as u32).await {
-                Ok(it) => (
-                    it.p50_us <= UNQUEUED_P50_US_MAX
-                        && it.per_second() >= rate * SUSTAINED_SHARE_MIN,
-                    format!(
-                        "{:.0}/s completed, p50 {:.1} ms",
-                        it.per_second(),
-                        it.p50_us / 1e3
-                    ),
-                ),
-                // An overloaded cluster fails requests.
-                Err(error) => (false, format!("{error:#}")),
-            };
-            self.progress.print(&format!("  {rate}/s offered: {seen}"));
-            match is_sustained {
-                true => (low, found) = (rate, Some(rate)),
-                false => high = rate,
-            }
-        }
-        // A smoke test must also pass on a busy machine.
-        let found = found.or(self.sizes.is_quick.then_some(low));
-        let rate = found.with_context(|| {
-            format!("etcd has a queue even at {high} requests a second; use a faster machine")
-        })?;
-        self.note("Highest rate without a queue", rate, Unit::Rate);
-        Ok(())
-    }
-
     pub(super) async fn each_zone(&mut self) -> Result<()> {
         const GET: &str = "Get at a follower";
         if self.column == Column::Limit {
             let put = self
-                .bare(&[Request::Write(PACED_BYTES)], 100, ROUND_TRIP)
+                .bare(Request::Write(PACED_BYTES), 100, ROUND_TRIP)
                 .await?;
             let get = self
-                .bare(&[Request::Read(PACED_BYTES)], 100, ROUND_TRIP)
+                .bare(Request::Read(PACED_BYTES), 100, ROUND_TRIP)
                 .await?;
             for role in ROLES {
                 self.note_quantiles(&format!("Put at {role}"), &put);
@@ -178,7 +127,7 @@ impl Trial<'_> {
         }));
         let size = format!(
             "-keys=1000 -value-bytes={PACED_BYTES} -rate=300 {}",
-            self.durations(1)
+            self.durations()
         );
         let mut urls = cluster.endpoints();
         self.fill(&urls[0], &size).await?;
@@ -196,16 +145,6 @@ impl Trial<'_> {
         let outcome = self.load(&urls[1], "paced-get", &size).await?;
         self.note_quantiles(GET, &cost_of(&outcome));
         Ok(())
-    }
-
-    async fn kubernetes_load(&self, rate: u32) -> Result<Outcome> {
-        let (_cluster, servers) = self.start_pinned().await?;
-        let options = format!(
-            "-rate={rate} -pods={} {}",
-            self.sizes.pods,
-            self.durations(2)
-        );
-        self.load_pinned(&servers, "kubernetes", &options).await
     }
 
     async fn put_on_floor(&self, options: &str) -> Result<Outcome> {
@@ -228,12 +167,12 @@ impl Trial<'_> {
         self.load_pinned(&servers, "put", options).await
     }
 
-    async fn bare(&self, mix: &[Request], rate: u32, round_trip: Duration) -> Result<Cost> {
+    async fn bare(&self, request: Request, rate: u32, round_trip: Duration) -> Result<Cost> {
         let cores = Cores::split(1)?;
         let cluster = BareCluster {
             directory: self.programs.directory(),
             cores: cores.servers,
-            mix,
+            request,
             count: rate * self.sizes.seconds as u32 / 2,
             interval: Duration::from_secs(1) / rate,
             round_trip,
@@ -265,20 +204,16 @@ impl Trial<'_> {
         let options = format!(
             "-pids={} -connections=3 {} {options}",
             ids.join(","),
-            self.durations(1)
+            self.durations()
         );
         cores
             .on(cores.load, self.load(&urls.join(","), workload, &options))
             .await
     }
 
-    /// Returns the options for a multiple of the usual warm-up and measured time.
-    fn durations(&self, factor: u64) -> String {
-        let warm_up = self.pause(Duration::from_secs(factor)).as_millis();
-        format!(
-            "-warm-up={warm_up}ms -measured={}s",
-            self.sizes.seconds * factor
-        )
+    fn durations(&self) -> String {
+        let warm_up = self.pause(Duration::from_secs(1)).as_millis();
+        format!("-warm-up={warm_up}ms -measured={}s", self.sizes.seconds)
     }
 
     fn note_saturated(&mut self, title: &str, outcome: &Outcome) {

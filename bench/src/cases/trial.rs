@@ -31,6 +31,7 @@ pub(super) struct Trial<'a> {
     /// The command line, unless it is the default one.
     pub(super) cli: Option<PathBuf>,
     pub(super) readings: Vec<Reading>,
+    pub(super) workload: Option<String>,
 }
 
 impl Trial<'_> {

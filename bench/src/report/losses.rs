@@ -25,10 +25,16 @@ pub(super) struct Loss<'a> {
     pub(super) reason: Option<&'a Reason>,
 }
 
-pub(super) fn find<'a>(trials: &[TrialResult], reasons: &'a [Reason]) -> Vec<Loss<'a>> {
+/// `more` are the figures that come from no trial.
+pub(super) fn find<'a>(
+    trials: &[TrialResult],
+    more: &[Figure],
+    reasons: &'a [Reason],
+) -> Vec<Loss<'a>> {
     let figures = Case::PUBLISHED
         .iter()
-        .flat_map(|it| Figure::all(trials, it.0));
+        .flat_map(|it| Figure::all(trials, it.0))
+        .chain(more.iter().cloned());
     let loss = |figure: Figure| {
         let against = [Column::Etcd, Column::TunedEtcd]
             .into_iter()

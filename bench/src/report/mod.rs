@@ -2,10 +2,13 @@
 
 pub(crate) mod bad_member;
 mod bars;
+mod claims;
 pub(crate) mod faults;
 mod losses;
 mod markdown;
+mod nodes;
 mod pages;
+mod sizing;
 pub(crate) mod tables;
 mod timeline;
 

@@ -1,8 +1,10 @@
 use std::path::PathBuf;
 
 use super::*;
+use crate::cluster::System;
 use crate::fault_results::PutRateTimeline;
-use crate::readings::{Reading, Unit};
+use crate::nodes::result::tests::sample;
+use crate::readings::{Reading, TrialResult, Unit};
 
 const GENERATED: [&str; 3] = ["benchmarks.md", "faults.md", "../../README.md"];
 
@@ -67,6 +69,9 @@ fn the_published_pages_follow_from_the_stored_run() {
         assert!(!record.sizes.is_quick, "a rehearsal was published");
         let copy = inputs(root.path(), &record);
         fs::copy(file, copy.join(RECORD_FILE)).unwrap();
+        for result in stored::read(&published()).unwrap() {
+            stored::add(&copy, &result).unwrap();
+        }
         rewrite(&copy).unwrap();
         assert!(pages == read(&copy), "run hack/bench.sh report");
     }
@@ -81,11 +86,7 @@ fn the_pages_show_every_case_and_only_this_run() {
     let [benchmarks, faults, readme] = read(&pages);
     let both = benchmarks + &faults;
     for (case, ..) in Case::PUBLISHED {
-        assert_eq!(
-            both.contains(&format!("of {} |", case.name())),
-            case != Case::KubernetesSearch,
-            "{case:?}"
-        );
+        assert!(both.contains(&format!("of {} |", case.name())), "{case:?}");
     }
     for plot in both.split(['(', ')']).filter(|it| it.ends_with(".svg")) {
         assert!(pages.join(plot).exists(), "{plot}");
@@ -135,4 +136,76 @@ fn an_incomplete_run_writes_nothing() {
             .contains("lacks trials")
     );
     assert!(!pages.join("benchmarks.md").exists());
+}
+
+#[test]
+fn runs_by_node_count_reach_tables_losses_and_readme() {
+    let root = tempfile::tempdir().unwrap();
+    let pages = inputs(root.path(), &made_up());
+    let mut ours = sample(System::Raftery, 1000);
+    ours.usage.member_disk_bytes = 1e9;
+    for result in [
+        ours,
+        sample(System::Raftery, 8000),
+        sample(System::Etcd, 1000),
+    ] {
+        stored::add(&pages, &result).unwrap();
+    }
+    rewrite(&pages).unwrap();
+    let [page, _, readme] = read(&pages);
+    assert!(
+        page.contains("| `nodes` | Disk, 1,000 nodes (12 min) | 1.00 GB | 0.20 GB |"),
+        "{page}"
+    );
+    assert!(page.contains("extrapolated from 8,000") && !page.contains(NOT_MEASURED));
+    assert!(
+        readme.contains("sustained for 12 min | 8,000 | 1,000 | 8.00x |"),
+        "{readme}"
+    );
+    assert!(pages.join(stored::FILE).exists());
+}
+
+#[test]
+fn puts_of_another_workload_or_build_are_omitted() {
+    let changes: [fn(&mut TrialResult); 2] = [
+        |it| it.workload = None,
+        |it| it.commit = Some("later".into()),
+    ];
+    for change in changes {
+        let (root, mut record) = (tempfile::tempdir().unwrap(), made_up());
+        record
+            .trials
+            .iter_mut()
+            .filter(|it| it.id.case == Case::Tls)
+            .for_each(change);
+        let pages = inputs(root.path(), &record);
+        rewrite(&pages).unwrap();
+        assert!(!read(&pages)[0].contains("of tls |"));
+    }
+}
+
+#[test]
+fn a_sentence_that_its_table_contradicts_writes_nothing() {
+    let (root, mut record) = (tempfile::tempdir().unwrap(), made_up());
+    for trial in &mut record.trials {
+        if (trial.id.case, trial.id.column) == (Case::Paced, Column::Limit) {
+            trial.readings[0].value *= 10.0;
+        }
+    }
+    let pages = inputs(root.path(), &record);
+    let error = rewrite(&pages).unwrap_err().to_string();
+    assert!(error.contains("unavoidable work"), "{error}");
+    assert!(!pages.join("benchmarks.md").exists());
+}
+
+#[test]
+fn every_checked_sentence_is_still_in_the_sources() {
+    let sources = [
+        include_str!("../../pages/benchmarks.md.in"),
+        include_str!("../../pages/reasons.json"),
+    ]
+    .concat();
+    for (words, _) in claims::CLAIMS {
+        assert!(sources.contains(words), "{words}");
+    }
 }
