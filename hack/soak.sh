@@ -94,9 +94,12 @@ fuzz-json() {
   grep '^figure: ' "$STEP_LOG" || die "fuzz-json: the test didn't run"
 }
 
-# Runs the operator's planner against a model of Kubernetes with random faults.
+# walks TEST...: runs the operator's planner against a model of Kubernetes with random faults. Full optimisation halves
+# the time; it gets a directory of its own, so that the daily build stays as it is.
 walks() {
-  RAFTERY_WALK_STEPS=10000000 step "ten million steps of random walks" "${cargo_tests[@]}" --test walks -- --show-output
+  local optimized=(--config=profile.dev.package.{'"*"',raftery-plan,raftery-walks}.opt-level=3)
+  CARGO_TARGET_DIR=$CARGO_TARGET_DIR/walks RAFTERY_WALK_STEPS=10000000 step "ten million steps of random walks" \
+    cargo test --locked --package raftery-walks --test walks "${optimized[@]}" -- --show-output "$@"
   grep '^figure: ' "$STEP_LOG" || die "walks: the test didn't run"
 }
 

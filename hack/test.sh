@@ -352,7 +352,9 @@ if has devcluster; then
   "$devcluster/down"
   "$devcluster/hoststate" > "$LOG_DIR/host-before"
   has_cluster=1 before=$failed
-  check "starting a cluster that stores its objects in Raftery" env STORE=raftery "$devcluster/up" "${TEST_IMAGES[@]}"
+  # None of these tests waits until a node counts as lost. On a busy host, kubelets can be late for more than a minute.
+  check "starting a cluster that stores its objects in Raftery" \
+    env STORE=raftery LOST_AFTER=600 "$devcluster/up" "${TEST_IMAGES[@]}"
   if ((failed == before)); then
     # There is no internet access inside the cluster's network, so Cargo must not try to fetch anything.
     export CARGO_NET_OFFLINE=true

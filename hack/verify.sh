@@ -29,8 +29,8 @@ go_vet() {
   # With the settings of the builds, so that nothing is compiled again.
   for module in hack/devcluster/{mongodb,provisioner} hack/cycles hack/tools{,/crowd}; do CGO_ENABLED=0 hack/idle.sh go -C $module vet -trimpath . || return; done
   local unformatted
-  CGO_ENABLED=0 hack/idle.sh go -C bench/load vet -trimpath . || return
-  CGO_ENABLED=0 go -C bench/load test -trimpath . || return
+  CGO_ENABLED=0 hack/idle.sh go -C bench/load vet -trimpath ./... || return
+  CGO_ENABLED=0 go -C bench/load test -trimpath ./... || return
   unformatted=$(gofmt -l hack/tools hack/devcluster hack/neighbours hack/cycles bench/load tests/health)
   [ -z "$unformatted" ] || { say "not formatted: $unformatted"; return 1; }
 }

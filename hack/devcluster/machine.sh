@@ -113,7 +113,7 @@ control_plane() {
     --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
     --root-ca-file="$pki/ca.crt" --leader-elect=false --flex-volume-plugin-dir=/var/lib/kubelet/volume-plugins \
     --cluster-cidr="$PODS" --kube-api-qps=100 --kube-api-burst=200 \
-    --node-monitor-period=1s --node-monitor-grace-period=8s --node-eviction-rate=10
+    --node-monitor-period=1s --node-monitor-grace-period="$(cat "$IN_STATE/lost-after")s" --node-eviction-rate=10
   supervise scheduler kube-scheduler --leader-elect=false --kube-api-qps=100 --kube-api-burst=200 \
     --{kubeconfig,authentication-kubeconfig,authorization-kubeconfig}="$users/scheduler"
   # Makes ClusterIPs available to the API server's webhooks and to everything else in this
