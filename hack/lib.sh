@@ -185,7 +185,9 @@ await_step() {
   if ((status != 0)); then
     printf '\nFAILED after %ds: %s (exit status %d). End of %s:\n\n' "$wall" "$name" $status "$log" >&2
     { grep -nE '^(error|FAILED|failures:|test .* FAILED| +(FAIL|TIMEOUT|SIG[A-Z]+) \[)' "$log" | head -n 10 || true
-      tail -n 40 "$log"; } | sed 's/^/    /' >&2
+      # A failed test may print hundreds of lines of logs after its message.
+      grep -A 3 -m 5 ' panicked at ' "$log" || true
+      tail -n 40 "$log"; } | cut -c1-600 | sed 's/^/    /' >&2
   elif ((wall >= 10)); then
     printf '          done in %ds: %s\n' "$wall" "$name"
   fi

@@ -46,6 +46,8 @@ pub struct Member {
     pub capacity: String,
     pub problem: String,
     pub shedding: serde_json::Value,
+    pub score: i64,
+    pub last_verdict: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
