@@ -228,3 +228,69 @@ fn poll_sent(socket: &Accepted, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         }
     }
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::task::Waker;
+
+    use raftery_config::NodeConfig;
+    use raftery_replica::caller::Caller;
+    use raftery_replica::memory::{ClientMemory, MemoryUse};
+    use raftery_replica::metrics::Metrics;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    async fn connect() -> (Arc<ClientMemory>, Backlog, Accepted, TcpStream) {
+        let config = NodeConfig {
+            pool_memory_bytes: 64 << 20,
+            ..NodeConfig::default()
+        };
+        let clients = Arc::new(ClientMemory::new(&config, &Metrics::new()));
+        let memory = ConnectionMemory::new(&clients, Caller::unique()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let socket = Either::Left(listener.accept().await.unwrap().0);
+        let backlog = Backlog::new(Arc::new(memory), &socket);
+        (clients, backlog, socket, client.unwrap())
+    }
+
+    fn unsent_limit(socket: &Accepted) -> usize {
+        let limit = SockRef::from(&descriptor(socket)).tcp_notsent_lowat();
+        limit.unwrap() as usize
+    }
+
+    #[tokio::test]
+    async fn the_socket_buffer_follows_the_traffic() {
+        let (_clients, mut backlog, socket, _client) = connect().await;
+        for limit in [LOANED_UNSENT_BYTES, LOANED_UNSENT_BYTES + EXTENSION_BYTES] {
+            assert_eq!(backlog.allow(&socket, FAST_BYTES), FAST_BYTES);
+            assert_eq!(unsent_limit(&socket), limit);
+            backlog.on_write(&Poll::Ready(Ok(FAST_BYTES)));
+        }
+        // A busy period ends, and then an idle one.
+        for limit in [LOANED_UNSENT_BYTES + EXTENSION_BYTES, CREDIT_BYTES] {
+            backlog.loan.as_mut().unwrap().period.as_mut().await;
+            backlog.on_flush(&socket, &mut Context::from_waker(Waker::noop()), true);
+            assert_eq!(unsent_limit(&socket), limit);
+        }
+        assert!(backlog.loan.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_connection_without_a_loan_still_sends() {
+        let (clients, mut backlog, socket, _client) = connect().await;
+        let pool = clients.pool(MemoryUse::SendBuffers);
+        let take = || pool.try_take(Caller::unique(), LOAN_BYTES);
+        let held = Vec::from_iter(std::iter::from_fn(take));
+        for _ in 0..2 {
+            assert_eq!(backlog.allow(&socket, FAST_BYTES), CREDIT_BYTES);
+            backlog.on_write(&Poll::Ready(Ok(CREDIT_BYTES)));
+            assert_eq!(backlog.allow(&socket, FAST_BYTES), 0);
+            let credit = std::future::poll_fn(|cx| backlog.poll_credit(&socket, cx));
+            credit.await.unwrap();
+        }
+        drop(held);
+        assert_eq!(backlog.allow(&socket, FAST_BYTES), FAST_BYTES);
+    }
+}
