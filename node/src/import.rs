@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_import::{ImportMemory, Prepared, SendError, Sender, send_within};
+use raftery_import::{Prepared, SendError, Sender, send_within};
+use raftery_proto::Failure;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{Progress, StepRequest};
 use raftery_replica::handle::Handle;
@@ -141,7 +142,7 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                     }
                     Err(error) => {
                         if let SendError::Refused(status) = &error
-                            && ImportMemory::is_lacking(status)
+                            && Failure::of(status) == Failure::ImportExceedsMemory
                         {
                             shortage = Some(MemoryShortage::begin(handle, status));
                         } else {

@@ -13,6 +13,7 @@ use raftery_import::{
     Description, Ending, ImportMemory, Obstacle, RecordSource, SendError, Sender, SourceError,
     Stopped, Tally,
 };
+use raftery_proto::Failure;
 use raftery_proto::imports::{self as pb, Progress, Source, Stage, Users};
 use tonic::{Code, Status};
 
@@ -171,7 +172,7 @@ impl Outgoing {
                 Ok(Err(SendError::Refused(status).into()))
             }
             Err(SourceError::Send(SendError::Refused(status)))
-                if ImportMemory::is_lacking(&status) =>
+                if Failure::of(&status) == Failure::ImportExceedsMemory =>
             {
                 let explained = self.explain_lack_of_memory(&status).await;
                 Ok(Err(

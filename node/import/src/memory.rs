@@ -5,7 +5,6 @@ use std::fmt;
 use raftery_etcd_file::{EtcdFile, FileError, Record};
 use raftery_state::{Growth, MemoryLimit, StoredMemory};
 use raftery_store::IndexForecast;
-use tonic::{Code, Status};
 
 use crate::batches::RECORD_OVERHEAD_BYTES;
 use crate::step_size::STEP_BYTES;
@@ -65,13 +64,6 @@ impl ImportMemory {
         read: impl FnOnce(&mut dyn FnMut(Record)) -> Result<u64, E>,
     ) -> Result<Self, E> {
         Self::forecast(read, 0, STREAM_EXACT_BYTES_MAX)
-    }
-
-    /// Returns true if a cluster has refused a step for lack of memory. The quota and the limit for users are refused
-    /// with the same code.
-    #[must_use]
-    pub fn is_lacking(refusal: &Status) -> bool {
-        refusal.code() == Code::OutOfRange && refusal.message().contains("memory limit")
     }
 
     /// Returns a memory limit that is enough for the import.

@@ -64,6 +64,8 @@ pub enum Failure {
     MemoryFull,
     /// A member has no room to stage an import.
     DiskFull,
+    /// The data of an import does not fit into a member's memory limit.
+    ImportExceedsMemory,
     /// An operator manages the membership.
     Managed,
     /// A member has this ID or peer URL.
@@ -97,6 +99,7 @@ const FAILURES: &[(Failure, &str, &[&str])] = &[
     (Failure::PrefixFull, "prefix-full", &[]),
     (Failure::MemoryFull, "memory-full", &[]),
     (Failure::DiskFull, "disk-full", &[]),
+    (Failure::ImportExceedsMemory, "import-exceeds-memory", &[]),
     (Failure::Managed, "managed", &[]),
     (Failure::MemberExists, "member-exists", &[MEMBER_EXISTS, PEER_URL_EXISTS]),
     (Failure::BadPeerUrls, "bad-peer-urls", &[BAD_PEER_URLS]),
@@ -138,7 +141,10 @@ impl Failure {
         }
         match status.code() {
             _ if TOO_LARGE_STARTS.iter().any(|it| text.starts_with(it)) => Self::TooLarge,
-            // Members before 0.12.0 send these three without the trailer.
+            // Members before 0.12.0 send these four without the trailer.
+            Code::OutOfRange if text.contains("do not fit into a member's memory limit") => {
+                Self::ImportExceedsMemory
+            }
             Code::ResourceExhausted if text.starts_with(NO_SPACE) => Self::MemoryFull,
             Code::ResourceExhausted if text.contains("its disk is full") => Self::DiskFull,
             Code::FailedPrecondition if text.starts_with("an operator manages the membership") => {
@@ -208,6 +214,8 @@ mod tests {
             (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", F::NoSpace, false),
             (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded: the keys", F::MemoryFull, false),
             (Code::ResourceExhausted, "member 1: its disk is full; free space", F::DiskFull, false),
+            (Code::OutOfRange, "the keys and their revisions do not fit into a member's memory limit of", F::ImportExceedsMemory, false),
+            (Code::OutOfRange, "the user \"memory limit\" is too large", F::Refused, false),
             (Code::FailedPrecondition, "etcdserver: an operator manages the membership of", F::Managed, false),
         ];
         for (code, text, expected, is_transient) in cases {

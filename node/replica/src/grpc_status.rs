@@ -95,7 +95,11 @@ pub fn to_status(error: &RequestError) -> Status {
         }
         RequestError::UnreadableResponse(_) => return raftery_status(Code::DataLoss, error),
         RequestError::Import(refusal) => {
-            return Status::new(import_code(refusal), refusal.to_string());
+            let status = Status::new(import_code(refusal), refusal.to_string());
+            return match refusal {
+                ImportError::NoMemory(_) => Failure::ImportExceedsMemory.mark(status),
+                _ => status,
+            };
         }
         RequestError::Auth(refusal) => return raftery_status(auth_code(*refusal), refusal),
         RequestError::NotOpen
@@ -591,6 +595,13 @@ mod tests {
             assert_eq!(status.code(), code, "{error:?}");
             assert_eq!(status.message(), format!("etcdserver: {text}"), "{error:?}");
         }
+    }
+
+    #[test]
+    fn an_import_that_exceeds_the_memory_has_a_reason() {
+        let status = to_status(&ImportError::NoMemory(64 << 20).into());
+        let reworded = Status::with_metadata(status.code(), "other", status.metadata().clone());
+        assert_eq!(Failure::of(&reworded), Failure::ImportExceedsMemory);
     }
 
     #[test]

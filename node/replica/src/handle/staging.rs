@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use prost::Message;
+use raftery_proto::Failure;
 use raftery_proto::imports::{self as pb, Position};
 use raftery_proto::peer::stage_request::Step;
 use raftery_proto::peer::{StageRequest, StageState};
@@ -288,7 +289,10 @@ async fn ask(
     };
     match client.stage(request).await {
         Ok(response) => Ok(response.into_inner()),
-        Err(status) => Err(Status::new(status.code(), failure_reason(&status))),
+        Err(status) => {
+            let explained = Status::new(status.code(), failure_reason(&status));
+            Err(Failure::of(&status).mark(explained))
+        }
     }
 }
 

@@ -87,7 +87,7 @@ impl FanOut {
         let code = rank(status).map_or(Code::Unavailable, |_| status.code());
         let named = Status::new(code, format!("member {id}: {}", status.message()));
         match Failure::of(status) {
-            Failure::DiskFull => Failure::DiskFull.mark(named),
+            failure @ (Failure::DiskFull | Failure::ImportExceedsMemory) => failure.mark(named),
             _ => named,
         }
     }
