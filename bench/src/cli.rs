@@ -300,7 +300,8 @@ pub(crate) struct NodesArgs {
     /// Run no backup
     #[arg(long, conflicts_with = "store")]
     pub(crate) without_backup: bool,
-    /// Add each result to DIR/benchmarks/nodes.json, replacing one with the same parameters
+    /// Add each result to DIR/benchmarks/nodes.json, replacing one with the same parameters and all
+    /// from other processors
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = "docs/reference", requires = "commit")]
     pub(crate) store: Option<PathBuf>,
     /// Commit and kind of the measured build, which is stored with the results

@@ -107,6 +107,11 @@ impl NodesResult {
         }
     }
 
+    /// The rest of the machine's description has a measured latency, which differs between runs.
+    pub(crate) fn processor(&self) -> &str {
+        self.machine.split(',').next().unwrap_or_default()
+    }
+
     pub(crate) fn is_sustained(&self) -> bool {
         self.violations().is_empty()
     }

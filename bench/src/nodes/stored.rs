@@ -19,10 +19,10 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<NodesResult>> {
     }
 }
 
-/// Replaces a result with the same parameters.
+/// Replaces a result with the same parameters, and all results of other processors, which would give false ratios.
 pub(crate) fn add(directory: &Path, result: &NodesResult) -> Result<()> {
     let mut results = read(directory)?;
-    results.retain(|it| it.parameters != result.parameters);
+    results.retain(|it| it.parameters != result.parameters && it.processor() == result.processor());
     results.push(result.clone());
     let lines: Result<Vec<_>, _> = results.iter().map(serde_json::to_string).collect();
     let (path, text) = (
@@ -49,6 +49,21 @@ mod tests {
         ours.load.writes = 7;
         add(directory.path(), &ours)?;
         assert_eq!(read(directory.path())?, [theirs, ours]);
+        Ok(())
+    }
+
+    #[test]
+    fn results_of_different_processors_are_never_mixed() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let mut results = [1000, 2000, 3000].map(|nodes| sample(System::Raftery, nodes));
+        for (result, machine) in results
+            .iter_mut()
+            .zip(["Xeon, 1 ms", "EPYC, 1 ms", "EPYC, 2 ms"])
+        {
+            machine.clone_into(&mut result.machine);
+            add(directory.path(), result)?;
+        }
+        assert_eq!(read(directory.path())?, results[1..]);
         Ok(())
     }
 }

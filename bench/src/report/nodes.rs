@@ -16,7 +16,7 @@ struct Pair<'a> {
 
 pub(super) struct Comparison {
     pub(super) figures: Vec<Figure>,
-    /// The largest node count with the full mix, and the build that sustained it.
+    /// The largest node count with the full mix, and the build and processor that sustained it.
     pub(super) headline: Option<(Figure, String)>,
     /// The sentence that names Raftery's build. It is empty if each row names its own.
     pub(super) build: String,
@@ -64,7 +64,8 @@ impl Comparison {
         }
         let headline = full.first().map(|pair| {
             let name = format!("Kubernetes nodes sustained for {}", duration(pair.ours));
-            (pair.figure(name, NODES), pair.ours.commit.clone())
+            let origin = format!("{} on {}", pair.ours.commit, pair.ours.processor());
+            (pair.figure(name, NODES), origin)
         });
         let build = match Vec::from_iter(builds)[..] {
             [only] => format!("Each figure is from one run of {only}."),

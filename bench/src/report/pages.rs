@@ -211,6 +211,7 @@ impl Pages<'_> {
             ["tls"] => "Puts with mutual TLS are omitted, because the stored run measured them with another workload.".to_owned(),
             ["nodes"] if self.comparison.figures.is_empty() => NOT_MEASURED.to_owned(),
             ["nodes"] => tables::for_page(&self.comparison.figures, Figure::median) + "\n" + &self.comparison.build,
+            ["nodes-machine"] => self.nodes.last().map_or_else(String::new, |it| format!("The machine of these runs: {}.", it.machine)),
             ["nodes-build"] => self.comparison.headline.as_ref().map_or_else(String::new, |(_, build)| format!(" The node count is from one run of {build}.")),
             ["sizing"] => {
                 let tables = [sizing::by_nodes(self.nodes), sizing::by_members(self.nodes)];

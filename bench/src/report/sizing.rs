@@ -17,13 +17,18 @@ pub(super) fn by_nodes(results: &[NodesResult]) -> Option<String> {
     let largest = best(runs())?;
     let rows = NODE_COUNTS.map(|nodes| {
         let measured = best(runs().filter(|it| it.parameters.nodes == nodes));
+        // A busier member batches more, so a distant run is a poor basis.
+        let longest = runs().filter(|it| it.parameters.seconds >= largest.parameters.seconds);
+        let nearest = longest
+            .min_by_key(|it| it.parameters.nodes.abs_diff(nodes))
+            .unwrap_or(largest);
         let mut row = vec![format_with_thousands(nodes.into())];
-        row.extend(needs(measured.unwrap_or(largest), nodes));
+        row.extend(needs(measured.unwrap_or(nearest), nodes));
         row.push(match measured {
             Some(run) => format!("measured, {}", duration(run)),
             None => format!(
                 "extrapolated from {}",
-                format_with_thousands(largest.parameters.nodes.into())
+                format_with_thousands(nearest.parameters.nodes.into())
             ),
         });
         row
@@ -116,13 +121,14 @@ mod tests {
     use crate::nodes::result::tests::sample;
 
     #[test]
-    fn missing_counts_are_extrapolated_from_the_largest_run() {
+    fn missing_counts_are_extrapolated_from_the_nearest_run() {
         let mut results = [1000, 10_000, 30_000].map(|nodes| sample(System::Raftery, nodes));
         results[0].usage.member_cores = 0.07;
         results[2].load.write_p99_ms = 500.0;
         let table = by_nodes(&results).unwrap();
         for row in [
             "| 1,000 | 0.07 | 10 MiB | 0.10 GB | 1.00 MB/s | 0.86 GB | measured, 12 min |",
+            "| 5,000 | 0.35 | 48 MiB | 0.50 GB | 5.00 MB/s | 4.32 GB | extrapolated from 1,000 |",
             "| 30,000 | 0.30 | 286 MiB | 3.00 GB | 30.0 MB/s | 25.9 GB | extrapolated from 10,000 |",
         ] {
             assert!(table.contains(row), "{table}");
