@@ -119,10 +119,10 @@ impl Reader<'_> {
             // Counting in a backup would take as long as the rewind itself.
             if row.rewind_revision >= cluster.oldest && args.source.history.is_none() {
                 let revisions = (row.rewind_revision, row.last_revision);
-                let counted = self
+                let keys = self
                     .past
-                    .count_deleted(self.selection, revisions, self.progress);
-                row.rewind_keys = Box::pin(counted).await.ok();
+                    .deleted_keys(self.selection, revisions, self.progress);
+                row.rewind_keys = Box::pin(keys).await.ok();
             }
         }
         if let Some(warning) = self.selection.neighbour_warning() {

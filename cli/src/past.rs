@@ -4,6 +4,7 @@ mod cluster_keys;
 mod kinship;
 
 use std::collections::HashSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -171,14 +172,15 @@ impl Past {
         Ok(newest)
     }
 
-    /// Counts the keys that `rewind --revision AFTER --deleted-until LAST` would create. It reads no other values.
-    pub(crate) async fn count_deleted(
+    /// Returns the hashes of the keys that `rewind --revision AFTER --deleted-until LAST` would create. It reads no other
+    /// values.
+    pub(crate) async fn deleted_keys(
         &self,
         selection: &Selection,
         (after, last): (i64, i64),
         progress: &Progress,
-    ) -> Result<u64> {
-        let (session, mut kept, mut count) = (&self.session, HashSet::new(), 0);
+    ) -> Result<HashSet<u64>> {
+        let (session, mut kept, mut hashes) = (&self.session, HashSet::new(), HashSet::new());
         let mut keep = |key: &[u8]| {
             kept.insert(key.to_vec());
             false
@@ -188,11 +190,13 @@ impl Past {
             .await?;
         let is_gone = |key: &[u8]| !kept.contains(key);
         let add = |pair: KeyValue| {
-            count += u64::from(pair.lease == 0);
+            if pair.lease == 0 {
+                hashes.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(&pair.key));
+            }
             Ok(())
         };
         cluster_keys::read(session, selection, after, progress, is_gone, add).await?;
-        Ok(count)
+        Ok(hashes)
     }
 
     /// Returns the backup's URL and the excerpt, or `None` if no backup is known.

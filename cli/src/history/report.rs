@@ -1,11 +1,12 @@
 //! The result of `raftery history`, as JSON and as a table.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use jiff::Timestamp;
 use raftery_backup::excerpt::Run;
 use raftery_client::Period;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::output::{count, escape_key, format_table};
 
@@ -50,8 +51,14 @@ pub(super) struct Row {
     lost_puts: bool,
     pub(super) rewind_revision: i64,
     rewind_command: String,
-    /// The number of keys that the command would bring back, if they were counted.
-    pub(super) rewind_keys: Option<u64>,
+    /// The hashes of the keys that the command would bring back, if they were read.
+    #[serde(serialize_with = "serialize_count")]
+    pub(super) rewind_keys: Option<HashSet<u64>>,
+}
+
+#[allow(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn serialize_count<S: Serializer>(keys: &Option<HashSet<u64>>, to: S) -> Result<S::Ok, S::Error> {
+    keys.as_ref().map(HashSet::len).serialize(to)
 }
 
 impl Span {
@@ -149,7 +156,7 @@ impl Report {
         let created = (at..rows.len()).find(|at| rows[*at].created > 0 && overlaps(&rows[*at]))?;
         let later = offers.iter().filter(|it| **it > at && **it >= created);
         later
-            .filter(|it| overlaps(&rows[**it]))
+            .filter(|it| overlaps(&rows[**it]) && rows[at].may_share_keys(&rows[**it]))
             .max()
             .map(|it| &rows[*it])
     }
@@ -177,9 +184,9 @@ impl Report {
         let offers = self.offers();
         for &at in &offers {
             let (row, later) = (&self.periods[at], self.later_delete(at, &offers));
-            let order = later.filter(|_| row.rewind_keys != Some(0)).map(|it| {
+            let order = later.map(|it| {
                 format!(
-                    "\nSome of them may have been deleted again by revision {}. Undo that delete first to get their newest values.",
+                    "\nSome of them may have been deleted again by revision {}. If that was a mistake too, undo it first to get their newest values.",
                     it.last_revision
                 )
             });
@@ -216,6 +223,14 @@ impl Report {
 }
 
 impl Row {
+    fn may_share_keys(&self, other: &Self) -> bool {
+        match (&self.rewind_keys, &other.rewind_keys) {
+            (Some(own), Some(others)) => !own.is_disjoint(others),
+            (Some(keys), None) | (None, Some(keys)) => !keys.is_empty(),
+            (None, None) => true,
+        }
+    }
+
     fn cells(&self) -> Vec<String> {
         vec![
             self.from.map_or("-".to_owned(), |it| format!("{it:.0}")),
@@ -246,7 +261,7 @@ impl Row {
         let skips = format!(
             "A rewind skips keys that had a lease, exist again, or did not exist at revision {after}."
         );
-        let (share, skips) = match self.rewind_keys {
+        let (share, skips) = match self.rewind_keys.as_ref().map(|it| it.len() as u64) {
             Some(0) => return format!("None of the {deletes} would return. {skips}"),
             Some(keys) if keys == self.deleted => ("the".to_owned(), String::new()),
             Some(keys) => (format!("{keys} of the"), format!("\n{skips}")),

@@ -60,6 +60,28 @@ async fn each_offered_command_changes_only_its_own_keys() -> Outcome {
     Ok(())
 }
 
+#[tokio::test]
+async fn only_a_delete_of_the_same_keys_is_undone_first() -> Outcome {
+    let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+    for (prefix, later, is_named) in [("/a/", "other", false), ("/b/", "3", true)] {
+        let (client, later) = (&mut fixture.client, format!("{prefix}{later}"));
+        for number in 0..12 {
+            client.put(format!("{prefix}{number}"), "", None).await?;
+        }
+        client
+            .delete(prefix, Some(DeleteOptions::new().with_prefix()))
+            .await?;
+        for _ in 0..30 {
+            client.put(format!("{prefix}beat"), "", None).await?;
+        }
+        client.put(later.as_str(), "newer", None).await?;
+        client.delete(later, None).await?;
+        let history = fixture.history(&format!("--prefix={prefix}")).await?;
+        assert_eq!(history.contains("deleted again"), is_named, "{history}");
+    }
+    Ok(())
+}
+
 /// Mixes puts, single deletes, deletes of prefixes and the ends of leases. The first prefix never returns.
 async fn write_and_delete(fixture: &mut Fixture, rng: &mut Rng) -> Result<()> {
     let (client, prefix) = (&mut fixture.client, || {
