@@ -257,7 +257,7 @@ impl<S: Services> Server<S> {
         let mut served = pin!(http.serve_connection(TokioIo::new(connection), service));
         // Errors only say how the client has left.
         tokio::select! {
-            _ = &mut served => return,
+            _ = Http1Link::scope(http1.clone(), &mut served) => return,
             () = close.cancelled() => served.as_mut().graceful_shutdown(),
             Some(_) = due => {
                 served.as_mut().graceful_shutdown();

@@ -14,6 +14,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::server::shedding;
 
+tokio::task_local! {
+    /// The HTTP library polls the bodies of HTTP/1 in the task of their connection.
+    static CURRENT: Option<Http1Link>;
+}
+
 /// A connection of HTTP/1. Each of its requests has this as an extension.
 #[derive(Clone)]
 pub(crate) struct Http1Link(Arc<Shared>);
@@ -39,6 +44,21 @@ impl Http1Link {
             open,
             close,
         }))
+    }
+
+    /// Runs the work of a connection, which has no link with HTTP/2.
+    pub(crate) fn scope<F: Future>(link: Option<Self>, work: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(link, work)
+    }
+
+    /// Counts each write of the current connection as progress of `body`. The HTTP library buffers so much that a slow
+    /// client can read for seconds before the body is polled again.
+    pub(crate) fn report_progress_to<T: Send + 'static>(body: &InTransit<T>) {
+        let _ = CURRENT.try_with(|link| {
+            if let Some(link) = link {
+                body.share_progress_of(&link.0.transfer);
+            }
+        });
     }
 
     pub(crate) fn is_tls(&self) -> bool {

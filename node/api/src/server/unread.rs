@@ -24,6 +24,8 @@ use raftery_replica::memory::MemoryUse;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::{InTransit, Pool, Transfer};
 
+use crate::server::http1::Http1Link;
+
 /// Answers up to this size are left to the HTTP library. A connection has at most 2,048 of them.
 pub(crate) const SMALL_ANSWER_BYTES_MAX: usize = 8 << 10;
 /// The largest piece in which the HTTP library gets an answer. It asks for the next piece when the client can
@@ -116,6 +118,7 @@ impl HttpBody for Droppable {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        Http1Link::report_progress_to(&self.0);
         match self.0.advance(|(body, _)| Pin::new(body).poll_frame(cx)) {
             Some(polled) => polled.map_err(axum::Error::into_inner),
             None => Poll::Ready(Some(Err(AnswerDropped.into()))),
@@ -202,6 +205,21 @@ mod tests {
         let _displacing = answers.body(parts(), None);
         assert_eq!(Arc::strong_count(&produced), 1, "the stream is dropped");
         assert!(body.collect().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_write_to_an_http1_socket_counts_as_progress() {
+        let link = Http1Link::new(false, tokio_util::sync::CancellationToken::new());
+        let answers = with_room_for(2);
+        let mut slow = answers.body(parts(), None);
+        let first = Http1Link::scope(Some(link.clone()), slow.frame()).await;
+        first.expect("a piece").expect("not dropped");
+        let unread = answers.body(parts(), None);
+        crate::testing::run_for(std::time::Duration::from_millis(10)).await;
+        link.note_progress();
+        let _new = answers.body(parts(), None);
+        assert!(slow.collect().await.is_ok());
+        assert!(unread.collect().await.is_err());
     }
 
     #[tokio::test]

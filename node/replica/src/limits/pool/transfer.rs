@@ -13,11 +13,14 @@ pub struct Transfer {
     /// Since when it is the client's turn. `None` while the client waits for the member.
     stalled_since: Mutex<Option<Instant>>,
     content: OnceLock<Weak<dyn Discard>>,
+    /// See [`InTransit::share_progress_of`].
+    connection: OnceLock<Arc<Transfer>>,
 }
 
 impl Transfer {
     pub(super) fn stalled_for(&self, now: Instant) -> Duration {
-        lock(&self.stalled_since).map_or(Duration::ZERO, |since| now.duration_since(since))
+        let own = lock(&self.stalled_since).map_or(Duration::ZERO, |it| now.duration_since(it));
+        (self.connection.get()).map_or(own, |it| own.min(it.stalled_for(now)))
     }
 
     /// Drops the content. Returns false if there is none, or if it is advancing right now.
@@ -63,6 +66,13 @@ impl<T: Send + 'static> InTransit<T> {
         let result = step(content.as_mut()?);
         *lock(&self.transfer.stalled_since) = result.is_ready().then(Instant::now);
         Some(result)
+    }
+
+    /// Also counts the progress of a connection that carries nothing else.
+    pub fn share_progress_of(&self, connection: &Arc<Transfer>) {
+        self.transfer
+            .connection
+            .get_or_init(|| Arc::clone(connection));
     }
 
     /// Completes the transfer. Returns `None` if a pool has ended it.
