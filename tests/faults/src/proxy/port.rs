@@ -2,11 +2,12 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 use anyhow::Result;
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::address::NodeAddress;
@@ -57,7 +58,10 @@ impl Port {
     /// Returns whether the port is closed now.
     pub(super) fn close_if_exited(&self) -> bool {
         let mut listener = self.listener();
-        listener.take_if(|_| has_exited(self.node.process_id()));
+        if let Some(closed) = listener.take_if(|_| has_exited(self.node.process_id())) {
+            // A child process has a copy of the socket until it executes its program, and would keep it listening.
+            let _ = SockRef::from(&closed).shutdown(Shutdown::Both);
+        }
         listener.is_none()
     }
 
@@ -72,4 +76,21 @@ fn bind(port: u16) -> Result<TcpSocket> {
     socket.set_reuseaddr(true)?;
     socket.bind(loopback(port))?;
     Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_reopens_while_a_child_has_its_socket() -> Result<()> {
+        let port = Port::new(Arc::default())?;
+        let _inherited = SockRef::from(port.listener().as_ref().unwrap()).try_clone()?;
+        port.node.set_process_id(u32::MAX);
+        assert!(port.close_if_exited());
+        assert!(TcpStream::connect(loopback(port.number)).await.is_err());
+        port.open()?;
+        TcpStream::connect(loopback(port.number)).await?;
+        Ok(())
+    }
 }
