@@ -229,7 +229,8 @@ fn poll_sent(socket: &Accepted, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::task::Waker;
 
