@@ -66,7 +66,7 @@ fn the_disk_with_faults_keeps_files_and_delays_or_fails_what_it_is_told_to() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_the_leaders_syncs_are_slow() -> Outcome {
-    let mut trial = Trial::with_disks().await?;
+    let mut trial = Trial::with_disks(super::MEMBERS).await?;
     for ms in [20, 100, 400] {
         let leader = trial.leader().await?;
         trial.print(&format!("syncs take {ms} ms longer on the leader"), leader);
@@ -89,7 +89,7 @@ async fn histories_are_linearizable_while_the_leaders_syncs_are_slow() -> Outcom
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_ends_with_its_own_code_when_a_sync_fails_and_nothing_acknowledged_is_lost()
 -> Outcome {
-    let mut trial = Trial::with_disks().await?;
+    let mut trial = Trial::with_disks(super::MEMBERS).await?;
     for round in 0..4 {
         let victim = match round % 2 {
             0 => trial.leader().await?,
@@ -116,7 +116,7 @@ async fn a_member_ends_with_its_own_code_when_a_sync_fails_and_nothing_acknowled
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_the_disk_of_a_follower_hangs() -> Outcome {
-    let mut trial = Trial::with_disks().await?;
+    let mut trial = Trial::with_disks(super::MEMBERS).await?;
     for _ in 0..2 {
         let follower = trial.follower().await?;
         trial.print("the disk hangs", follower);

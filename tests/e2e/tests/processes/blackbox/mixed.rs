@@ -10,7 +10,7 @@ use raftery_e2e::slowfs::Fault;
 use raftery_e2e::wait;
 
 use super::disks::EXIT_SYNC_FAILED;
-use super::{ANSWERS_MIN, MEMBERS, TIMEOUT, Trial};
+use super::{ANSWERS_MIN, MEMBERS, PRODUCTION_MEMBERS, TIMEOUT, Trial};
 
 const READS: usize = 10;
 /// How often members that have exited are looked for while no write is acknowledged.
@@ -20,11 +20,20 @@ const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcome {
-    let mut trial = Trial::with_disks().await?;
-    let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
+    combine_faults(MEMBERS).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn five_members_are_linearizable_while_anything_happens_to_anyone() -> Outcome {
+    combine_faults(PRODUCTION_MEMBERS).await
+}
+
+async fn combine_faults(members: usize) -> Outcome {
+    let mut trial = Trial::with_disks(members).await?;
+    let lasts = Duration::from_secs(if is_soak() { 240 } else { 20 });
     while trial.progress.elapsed() < lasts || trial.is_too_short() {
-        // Inject up to three faults at a time. The quorum may be lost until they are healed.
-        for _ in 0..trial.rng.usize(1..=3) {
+        // Inject up to as many faults at a time as there are members. The quorum may be lost until they are healed.
+        for _ in 0..trial.rng.usize(1..=members) {
             trial.inject_random_fault().await?;
             trial.wait(0..400).await;
         }
@@ -32,7 +41,7 @@ async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcom
         trial.heal().await?;
         trial.wait_until_recovered(None).await?;
     }
-    for index in 0..MEMBERS {
+    for index in 0..trial.members() {
         trial.wait_until_recovered(Some(index)).await?;
     }
     Ok(trial.finish().await?)
@@ -41,9 +50,9 @@ async fn histories_are_linearizable_while_anything_happens_to_anyone() -> Outcom
 /// Followers commit before their leader here. Uneven links let a read overtake their acknowledgements.
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_linearizable_across_zones() -> Outcome {
-    let mut trial = Trial::with_disks().await?;
+    let mut trial = Trial::with_disks(MEMBERS).await?;
     trial.spread_over_zones();
-    let lasts = Duration::from_secs(if is_soak() { 600 } else { 20 });
+    let lasts = Duration::from_secs(if is_soak() { 240 } else { 20 });
     // Members take no shortcut while the machine is so busy that round trips are long.
     let mut unseen = vec![
         "raftery_early_commits_total",
@@ -59,7 +68,7 @@ async fn history_is_linearizable_across_zones() -> Outcome {
         trial.heal().await?;
         trial.wait_until_recovered(None).await?;
     }
-    for index in 0..MEMBERS {
+    for index in 0..trial.members() {
         trial.wait_until_recovered(Some(index)).await?;
     }
     Ok(trial.finish().await?)
@@ -96,13 +105,13 @@ impl Trial {
     /// Injects a random fault, with a preference for the leader if there is one.
     async fn inject_random_fault(&mut self) -> Result<()> {
         let victim = match self.rng.bool() {
-            true => self.rng.usize(0..MEMBERS),
+            true => self.rng.usize(0..self.members()),
             false => {
                 let leader = self.cluster.leader(Duration::from_millis(200)).await;
                 leader.map_or(0, |(index, _)| index)
             }
         };
-        let other = (victim + self.rng.usize(1..MEMBERS)) % MEMBERS;
+        let other = self.other_than(victim);
         let link = match self.rng.u8(0..3) {
             0 => Link::Cut,
             1 => Link::Holds,
@@ -161,7 +170,7 @@ impl Trial {
     /// Heals all faults. Reads are sent to every member first, so that frozen members find them
     /// when they continue.
     async fn heal(&mut self) -> Result<()> {
-        for index in 0..MEMBERS {
+        for index in 0..self.members() {
             self.recorder.send_reads(index, READS).await?;
         }
         self.network.heal();

@@ -32,6 +32,8 @@ const CHECK_LIMIT: Duration = Duration::from_secs(10);
 /// Minimum number of answered operations for a meaningful run.
 const ANSWERS_MIN: usize = 500;
 const MEMBERS: usize = 3;
+/// The size of `examples/production.yaml`. The leader and one follower are no majority here.
+const PRODUCTION_MEMBERS: usize = 5;
 
 /// A cluster with recording clients and fault injection.
 struct Trial {
@@ -48,7 +50,11 @@ struct Trial {
 
 impl Trial {
     async fn start() -> Result<Self> {
-        Self::with(Vec::new(), Cluster::new(MEMBERS)?).await
+        Self::with_members(MEMBERS).await
+    }
+
+    async fn with_members(members: usize) -> Result<Self> {
+        Self::with(Vec::new(), Cluster::new(members)?).await
     }
 
     /// Starts members that serve reads by a lease.
@@ -61,8 +67,8 @@ impl Trial {
     }
 
     /// Starts members whose disks can fail.
-    async fn with_disks() -> Result<Self> {
-        let mut cluster = Cluster::new(MEMBERS)?;
+    async fn with_disks(members: usize) -> Result<Self> {
+        let mut cluster = Cluster::new(members)?;
         let directory = cluster.directory().to_owned();
         let mut disks = Vec::new();
         for node in &mut cluster.nodes {
@@ -92,6 +98,10 @@ impl Trial {
         Ok(trial)
     }
 
+    fn members(&self) -> usize {
+        self.cluster.nodes.len()
+    }
+
     /// Returns the index of the leader.
     async fn leader(&self) -> Result<usize> {
         Ok(self.cluster.leader(TIMEOUT).await?.0)
@@ -99,7 +109,13 @@ impl Trial {
 
     /// Returns the index of a random follower.
     async fn follower(&mut self) -> Result<usize> {
-        Ok((self.leader().await? + self.rng.usize(1..MEMBERS)) % MEMBERS)
+        let leader = self.leader().await?;
+        Ok(self.other_than(leader))
+    }
+
+    /// Returns the index of another random member.
+    fn other_than(&mut self, index: usize) -> usize {
+        (index + self.rng.usize(1..self.members())) % self.members()
     }
 
     /// Waits for a random time in this range of milliseconds.
@@ -109,7 +125,7 @@ impl Trial {
 
     /// Waits until every member acknowledges writes.
     async fn wait_until_all_ready(&self) -> Result<()> {
-        for index in 0..MEMBERS {
+        for index in 0..self.members() {
             self.recorder.serves(Some(index), TIMEOUT).await?;
         }
         Ok(())
