@@ -20,13 +20,14 @@
 //! In the model `safety`, members may campaign at any time. This covers all adaptive timeouts,
 //! ranks and delays, since those only decide *when* a member does something that it may do anyway.
 //!
-//! The models don't include clock drift, membership changes, learners, the content of logs,
+//! These two don't include clock drift, membership changes, learners, the content of logs,
 //! snapshots, reads that are confirmed by heartbeats, and the probability of split votes.
 //!
 //! Each [`Defect`] breaks one rule, and a test for each shows that the models detect it.
 //!
 //! Two more models check shortcuts: when a leader may answer a follower's read at once ([`reads`]), and when a
-//! follower may commit before its leader ([`writes`]). [`readmission`] checks when a rolled-back member votes again.
+//! follower may commit before its leader ([`writes`]), also during membership changes.
+//! [`readmission`] checks when a rolled-back member votes again.
 
 mod defect;
 pub mod liveness;

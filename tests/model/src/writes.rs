@@ -4,7 +4,9 @@
 //! compete. Appends and announcements may arrive at any later time, and a crash loses what isn't synced.
 //!
 //! After the follower has answered its client, a read asks a leader for its commit index. The model `reads` checks
-//! how a leader is confirmed.
+//! how a leader is confirmed, and [`membership`] adds changes of the voters.
+
+pub mod membership;
 
 use stateright::{Model, Property};
 
