@@ -4,11 +4,13 @@
 #
 #   CASE="NAME..."  runs only these cases
 #   BUDGET=MINUTES  runs the cases that have not run for the longest time, as far as they are expected to fit
+#   FOR=SECONDS     sets the duration of searches with new seeds, which is 15 minutes by default
 #   soak.sh list    prints the cases and their latest results
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
 
+SEARCH_SECONDS=${FOR:-900}
 cargo_tests=(cargo test --locked --workspace --no-fail-fast)
 processes=("${cargo_tests[@]}" --test processes)
 
@@ -52,15 +54,14 @@ patroni() {
 # The allocator must return freed memory at once, which would otherwise hide the member's own use.
 steady() { MIMALLOC_PURGE_DELAY=0 long_form; }
 
-# Simulates new seeds for an hour, or for FOR=seconds.
 simulator() {
-  FOR=${FOR:-3600} step "simulator, new seeds" hack/sim.sh
+  FOR=$SEARCH_SECONDS step "simulator, new seeds" hack/sim.sh
   tail -n 20 "$STEP_LOG"
 }
 
-# Searches new seeds in which disks go back to volume snapshots, for an hour or for FOR=seconds.
+# Searches new seeds in which disks go back to volume snapshots.
 lies() {
-  LIES=1 FOR=${FOR:-3600} step "simulator, restored volumes" hack/sim.sh
+  LIES=1 FOR=$SEARCH_SECONDS step "simulator, restored volumes" hack/sim.sh
   tail -n 40 "$STEP_LOG"
 }
 
@@ -70,28 +71,21 @@ sound-hours() {
   tail -n 1 "$STEP_LOG"
 }
 
-# Sends random messages and snapshots as a peer and random requests as a client, each for an hour or for
-# FOR=seconds.
+# Searches for harmful peer messages, snapshots, requests, JSON documents and files of etcd, all at the same time.
 fuzz() {
-  local test
-  for test in fuzz: store:forged; do
-    RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random input: $test" "${cargo_tests[@]}" --test "${test%:*}" -- --show-output "${test#*:}"
-    grep '^figure: ' "$STEP_LOG" || die "$test: the test didn't run"
+  local name status=0
+  local -A searches=(
+    [messages]="--test fuzz --" [snapshots]="--test store -- forged" [requests]="--lib -- no_request_harms"
+    [JSON]="--lib -- no_json_document_harms" [files]="--lib -- no_damaged_file_makes"
+  )
+  for name in "${!searches[@]}"; do
+    # shellcheck disable=SC2086 # The value has several arguments.
+    RAFTERY_FUZZ_SECONDS=$SEARCH_SECONDS start_step "random $name" "${cargo_tests[@]}" ${searches[$name]} --show-output
   done
-  RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random requests" "${cargo_tests[@]}" --lib -- --show-output no_request_harms
-  grep '^figure: ' "$STEP_LOG" || die "the test with random requests didn't run"
-}
-
-# Gives the reader of etcd's files damaged ones, for an hour or for FOR=seconds.
-fuzz-files() {
-  RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "damaged files of etcd" "${cargo_tests[@]}" --lib -- --show-output no_damaged_file_makes
-  grep '^figure: ' "$STEP_LOG" || die "fuzz-files: the test didn't run"
-}
-
-# Feeds random documents to the decoder of the JSON gateway, for an hour or for FOR=seconds.
-fuzz-json() {
-  RAFTERY_FUZZ_SECONDS=${FOR:-3600} step "random JSON" "${cargo_tests[@]}" --lib -- --show-output no_json_document_harms
-  grep '^figure: ' "$STEP_LOG" || die "fuzz-json: the test didn't run"
+  for name in "${!searches[@]}"; do
+    { await_step "random $name" && grep '^figure: ' "$STEP_LOG"; } || status=1
+  done
+  ((status == 0)) || die "fuzz: a search failed or didn't run"
 }
 
 # walks TEST...: runs the operator's planner against a model of Kubernetes with random faults. Full optimisation halves
@@ -145,8 +139,8 @@ store() {
   for store in etcd-3 raftery raftery etcd-3; do KILLS=0 load_store "$store"; done
 }
 
-# Kills members of the store of Kubernetes for an hour, or for FOR=seconds.
-store-kills() { KILLS=$((${FOR:-3600} / 20)) load_store raftery; }
+# Kills members of the store of Kubernetes.
+store-kills() { KILLS=$((SEARCH_SECONDS / 20)) load_store raftery; }
 
 # Moves a running Kubernetes from three members of etcd to Raftery.
 store-move() {

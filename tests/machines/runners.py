@@ -40,7 +40,7 @@ cluster_scripts = [{ name = "install", run = "note install", when = "ci", needs 
 
 [soak]
 broken = { about = "fails halfway", run = "step failing false; note unreachable" }
-long = { about = "a long form", processes = "benchmark", expect = "^figure: .* benchmark$" }
+long = { about = "a long form", processes = "benchmark", expect = "^figure: .* benchmark$", aliases = "slow older" }
 cluster = { about = "a cluster", kubernetes = "alone::", run = "some_kubernetes_tests", minutes = 50 }
 """
 
@@ -237,6 +237,8 @@ class MakeTest(Checkout):
             ('"busy"', '"heavy"', "unknown `when` or `weight`"),
             (', reason = "slow"', "", "needs a reason"),
             ('when = "test"', 'when = "test", needs = "fuse"', "only light scripts without needs"),
+            ("slow older", "slow broken", "broken names several soak cases"),
+            ("minutes = 50", "minutes = 61", "cluster takes more than 60 minutes"),
             ("[soak]", "[sok]", "the section 'soak' is missing"),
         ]:
             self.write("tests/table.toml", TABLE.replace(old, new))
@@ -264,6 +266,11 @@ class MakeSoak(Checkout):
         self.assertLess(output.index("== long"), output.index("== broken"))
         self.assertEqual(self.results(), [["broken", "FAILED"], ["long", "passed"]])
         self.assertIn("no case fits", self.run_command("make soak BUDGET=40 CASE=cluster", fails=True))
+
+    def test_aliases_run_their_case_once_and_record_it_under_its_name(self):
+        self.assertIn("1 passed, 0 failed", self.run_command('make soak CASE="slow older"'))
+        self.assertEqual(self.results(), [["long", "passed"]])
+        self.assertIn("a long form (also named slow, older)", self.run_command("hack/soak.sh list"))
 
     def test_a_damaged_record_is_reported_and_kept(self):
         self.write("tests/soak-results.tsv", "long\tpassed\ta\t2026-02-01\t5\n<<<<<<< HEAD\n")

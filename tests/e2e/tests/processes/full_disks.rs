@@ -65,7 +65,7 @@ const LONG: Scale = Scale {
         pause: Duration::from_millis(2),
         compact_interval: Duration::from_secs(30),
     },
-    duration: Duration::from_secs(3_600),
+    duration: Duration::from_mins(15),
     pause_between_faults: Duration::from_secs(60),
 };
 

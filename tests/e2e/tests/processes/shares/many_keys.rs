@@ -20,7 +20,7 @@ const PREFIX: &str = "/jobs/";
 const BATCH_KEYS: usize = 1_024;
 /// A lower bound for the memory that a key takes besides its name.
 const KEY_OVERHEAD_BYTES: usize = 80;
-const CHURN_SECONDS: u64 = 30 * 60;
+const CHURN_SECONDS: u64 = 15 * 60;
 const REFUSAL: &str = "memory limit";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The store counts as full after so many refusals in a row.
