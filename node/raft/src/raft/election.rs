@@ -214,11 +214,10 @@ impl Raft {
     /// configuration has ended. If uncommitted entries that only the removed member has made it
     /// refuse every candidate, no leader could ever be elected.
     ///
-    /// This is safe because no committed entry can get lost. Entries that are committed after the
-    /// removal are on a majority of the remaining members. A leader elected in the joint
-    /// configuration also needs a majority of them. A leader elected in an old configuration of `n`
-    /// voters, from which only this member was removed, has the votes of at least `n / 2` remaining
-    /// members, and those overlap every majority of `n - 1`.
+    /// That is safe after a joint configuration, in which every commit needs a majority of the
+    /// remaining members. After a direct removal, a leader that does not know of it can still count
+    /// this member's acknowledgements. So the host must stop a removed member before it sends
+    /// another vote, as the node does. The model `writes::membership` loses a write otherwise.
     fn is_removed(&self) -> bool {
         self.membership.removed.contains(&self.own_id())
     }

@@ -121,7 +121,8 @@ impl DriverTask {
             }
             self.end_turn();
             if self.driver.is_removed() {
-                // The entries that are committed have already been sent to the other members.
+                // The entries that are committed have already been sent to the other members. In
+                // another turn, this member could grant a vote that ignores entries it has acknowledged.
                 info!("this member was removed from the cluster");
                 break ExitReason::Removed;
             }
