@@ -71,7 +71,7 @@ struct Member {
     changes: u8,
 }
 
-/// What the leader of a term has sent.
+/// The log and the commit index that the leader of a term has sent to its followers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Leadership {
     log: Log,
