@@ -1,14 +1,13 @@
 #!/bin/bash
 # released-operator.sh COMMIT: provides an earlier release in a directory of the cache, and prints that directory. It
 # contains charts/, examples/, and images/ with the docker archives of localhost/raftery-{node,operator}:VERSION. The
-# programs are built from Git, once. RAFTERY_RELEASED_PROGRAMS may name a directory with them instead.
+# programs come from released-node.sh.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 [ $# = 1 ] || die "usage: released-operator.sh COMMIT"
 git -C "$ROOT" cat-file -e "$1^{commit}" || die "this checkout lacks commit $1; run 'git fetch --unshallow'"
 release=$RAFTERY_CACHE/releases/$1
-programs=${RAFTERY_RELEASED_PROGRAMS:-$release}
 mkdir -p "$release/images"
 work=$(mktemp -d "$release/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
@@ -17,13 +16,8 @@ names=(raftery-node raftery-operator)
 # A release with backups has the command line in the node's image.
 if git -C "$ROOT" cat-file -e "$1:backup" 2> /dev/null; then names+=(raftery); fi
 
-if ! ls "${names[@]/#/$programs/}" > /dev/null 2>&1; then
-  [ -z "${RAFTERY_RELEASED_PROGRAMS:-}" ] || die "RAFTERY_RELEASED_PROGRAMS=$programs lacks one of: ${names[*]}"
-  git -C "$ROOT" archive "$1" | tar --extract --directory="$work"
-  # In the usual target directory, Cargo would mistake the release's crates for those of this checkout.
-  (cd "$work" && CARGO_TARGET_DIR=$work/target cargo build --release --locked --workspace "${names[@]/#/--bin=}" >&2)
-  for name in "${names[@]}"; do mv "$work/target/$(host_triple)/release/$name" "$release"; done
-fi
+paths=$(RAFTERY_RELEASED_NODE='' "$ROOT/hack/released-node.sh" "$1" "${names[@]}")
+programs=${RAFTERY_RELEASED_PROGRAMS:-$(dirname "${paths%%$'\n'*}")}
 
 git -C "$ROOT" archive "$1" charts examples | tar --extract --directory="$release"
 version=$(git -C "$ROOT" show "$1:Cargo.toml" | sed -n 's/^version = "\(.*\)"/\1/p')

@@ -1,6 +1,7 @@
 #!/bin/bash
-# Runs the cases of tests/table.toml, which take too long for `make test`, one after the other. Continues after a
-# failure, records each result in tests/soak-results.tsv, and ends with a summary.
+# Runs the cases of tests/table.toml, which take too long for `make test`, one after the other. The cases that only
+# compute run during the others, at a low priority. Continues after a failure, records each result in
+# tests/soak-results.tsv, and ends with a summary.
 #
 #   CASE="NAME..."  runs only these cases
 #   BUDGET=MINUTES  runs the cases that have not run for the longest time, as far as they are expected to fit
@@ -8,9 +9,12 @@
 #   soak.sh list    prints the cases and their latest results
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+# shellcheck source=hack/needs.sh
+. "$ROOT/hack/needs.sh"
 cd "$ROOT"
 
 SEARCH_SECONDS=${FOR:-900}
+export RAFTERY_RELEASED_OPTIMIZED=${RAFTERY_RELEASED_OPTIMIZED:-0}
 cargo_tests=(cargo test --locked --workspace --no-fail-fast)
 processes=("${cargo_tests[@]}" --test processes)
 
@@ -242,14 +246,57 @@ run_case() {
   set +m
   # The case runs in the background, where sudo can't ask for a password.
   export RAFTERY_IN_STEP=1
+  # The step with the cases in the background belongs to the parent shell.
+  STEP_PIDS=()
   trap stop_step EXIT
   start_log "soak/$1"
-  variables=$(table case "$1")
-  eval "$variables"
   # This also replaces a node that a failed case has left.
-  step "building node and tools" hack/build.sh
+  [ "$lane" = background ] || step "building node and tools" hack/build.sh
   eval "$CASE_RUN"
 }
+
+# Prints why this machine can't run the case, or nothing.
+missing_need() {
+  local need output
+  for need in $CASE_NEEDS; do
+    output=$(probe "$need" 2>&1) || { tail -n 1 <<< "$output" | sed 's/^error: //' && return; }
+  done
+}
+
+# Prints the CPU seconds of this script's child processes that have ended.
+cpu_seconds() { awk '{ print int(($(NF - 36) + $(NF - 35)) / 100) }' /proc/$$/stat; }
+
+# run_and_record NAME
+run_and_record() {
+  local began=$SECONDS cpu commit result=passed reason seconds variables
+  printf '\n== %s\n' "$1"
+  commit=$(git rev-parse --short=8 HEAD 2> /dev/null || say unknown)
+  # The results of an earlier case are no change to what is tested.
+  [ -z "$(git status --porcelain -- . ":!$results" 2> /dev/null)" ] || commit+=-dirty
+  variables=$(table case "$1")
+  eval "$variables"
+  cpu=$(cpu_seconds) reason=$(missing_need)
+  if [ -n "$reason" ]; then
+    result=skipped
+  else
+    # Without job control, the case and its tests would ignore SIGINT.
+    set -m
+    run_case "$1" 3<&- < /dev/null &
+    running=$!
+    set +m
+    wait $running || result=FAILED
+    running=
+  fi
+  seconds=$((SECONDS - began)) cpu=$(($(cpu_seconds) - cpu))
+  # The time in which a case has waited for other cases doesn't count.
+  if [ "$lane" = background ] && ((cpu < seconds)); then seconds=$cpu; fi
+  table record -- "$1" $result "$commit" $seconds "$reason"
+  summary+=("$(printf '%-12s %s, ' $result "$1")${reason:-in $((seconds / 60)) min $((seconds % 60)) s}")
+  if [[ $result = FAILED && $lane != background ]]; then "$RAFTERY_DEVCLUSTER/down" || true; fi
+}
+
+# count RESULT...: prints how many cases have one of these results.
+count() { printf '%s\n' "${summary[@]}" | grep -cE "^($(IFS='|' && say "$*")) " || true; }
 
 finish() {
   local status=$?
@@ -259,56 +306,60 @@ finish() {
     wait "$running" || true
     summary+=("interrupted  $name")
   fi
-  "$RAFTERY_DEVCLUSTER/down" || status=1
-  printf '\nCases of commit %s:\n' "$commit"
+  [ "$lane" = background ] || "$RAFTERY_DEVCLUSTER/down" || status=1
+  printf '\nCases:\n'
   printf '%s\n' "${summary[@]}"
-  say "latest results, to commit: $results; logs: $LOG_DIR"
-  say "$passed passed, $failed failed"
-  exit $((status != 0 || failed != 0))
+  say "latest results, to commit: $results; logs: $CHECKOUT_CACHE/log/soak"
+  say "$(count passed) passed, $(count FAILED) failed"
+  exit $((status != 0 || $(count FAILED) != 0))
 }
 
-[[ ${BUDGET:-1} =~ ^[1-9][0-9]*$ && $* =~ ^(list)?$ ]] || die 'usage: [CASE="NAME..."] [BUDGET=MINUTES] soak.sh [list]'
+prepare() {
+  own_target
+  prepare_host
+  step "finding or installing Go, OpenSSL, procps and protoc" provide go openssl procps protoc
+  step "building etcdctl and other Go programs" hack/tools/build.sh
+  step "installing MongoDB" hack/tools/mongodb.sh
+  step "installing MinIO" hack/tools/conda.sh minio
+  step "building node and tools" hack/build.sh
+  step "building the tests" "${processes[@]}" --no-run
+}
+
+# This script calls itself with the argument `background`, to run the cases that only compute.
+[[ ${BUDGET:-1} =~ ^[1-9][0-9]*$ && $* =~ ^(list|background)?$ ]] || die 'usage: [CASE="NAME..."] [BUDGET=MINUTES] soak.sh [list]'
 provide python
-results=tests/soak-results.tsv
+results=tests/soak-results.tsv lane=${1:-foreground} running='' summary=()
 if [ "${1:-}" = list ]; then table results; exit; fi
 plan=$(table plan ${BUDGET:+--stalest-first} --cases="${CASE:-}")
-commit=$(git rev-parse --short=8 HEAD 2> /dev/null || say unknown)
-# The results of an earlier run are no change to what is tested.
-[ -z "$(git status --porcelain -- . ":!$results" 2> /dev/null)" ] || commit+=-dirty
-passed=0 failed=0 running= summary=()
+deadline=${RAFTERY_SOAK_DEADLINE:-${BUDGET:+$((EPOCHSECONDS + BUDGET * 60))}}
 
-# The logs of cases that don't run now are kept.
-start_log soak/preparation
 # Use a separate development cluster, so that the one of `make demo` is neither used nor removed.
 export RAFTERY_DEVCLUSTER_NAME=soak
 trap finish EXIT
 trap 'exit 1' INT TERM
-own_target
-prepare_host
-step "finding or installing Go, OpenSSL, procps and protoc" provide go openssl procps protoc
-step "building etcdctl and other Go programs" hack/tools/build.sh
-step "installing MongoDB" hack/tools/mongodb.sh
-step "installing MinIO" hack/tools/conda.sh minio
-step "building node and tools" hack/build.sh
-step "building the tests" "${processes[@]}" --no-run
-LOG_DIR=${LOG_DIR%/*}
+if [ "$lane" = foreground ]; then
+  # The logs of cases that don't run now are kept.
+  start_log soak/preparation
+  prepare
+fi
+if [[ $lane = foreground && $plan = *\ foreground* && $plan = *\ background* ]]; then
+  RAFTERY_SOAK_DEADLINE=$deadline CASE=$(awk '$3 == "background" { printf "%s ", $1 }' <<< "$plan") \
+    start_step "cases in the background" hack/idle.sh hack/soak.sh background
+  plan=$(grep ' foreground$' <<< "$plan")
+fi
 
-while read -r -u 3 name expected; do
-  if [ -n "${BUDGET:-}" ] && ((SECONDS - STEPS_BEGAN + expected > BUDGET * 60)); then
+while read -r -u 3 name expected _; do
+  if [ -n "$deadline" ] && ((EPOCHSECONDS + expected > deadline)); then
     summary+=("postponed    $name, which is expected to take $(((expected + 59) / 60)) min")
-    continue
+  else
+    run_and_record "$name"
   fi
-  printf '\n== %s\n' "$name"
-  began=$SECONDS
-  # Without job control, the case and its tests would ignore SIGINT.
-  set -m
-  run_case "$name" 3<&- < /dev/null &
-  running=$!
-  set +m
-  if wait $running; then result=passed passed=$((passed + 1)); else result=FAILED failed=$((failed + 1)); fi
-  running=
-  table record "$name" $result "$commit" $((SECONDS - began))
-  summary+=("$result       $name, in $(((SECONDS - began) / 60)) min $(((SECONDS - began) % 60)) s")
-  if [ $result = FAILED ]; then "$RAFTERY_DEVCLUSTER/down" || true; fi
 done 3<<< "$plan"
-((passed + failed > 0)) || die "no case fits into BUDGET=$BUDGET minutes"
+
+status=0
+if [ -n "${STEP_PIDS[cases in the background]:-}" ]; then
+  await_step "cases in the background" || status=1
+  mapfile -t -O ${#summary[@]} summary < <(sed -n '/^Cases:$/,$p' "$STEP_LOG" | grep -E '^(passed|FAILED|skipped|postponed) ')
+fi
+[ "$lane" = background ] || (($(count passed FAILED skipped) > 0)) || die "no case fits into BUDGET=$BUDGET minutes"
+exit $status

@@ -151,6 +151,8 @@ class Case:
     run: str = "long_form"
     minutes: int = 0
     aliases: str = ""
+    needs: str = ""
+    background: bool = False
 
 
 def fail(*problems: str) -> NoReturn:
@@ -262,7 +264,7 @@ class Table:
                 yield f"{test.binary} {test.name} never runs: CI leaves it out, and no soak case names it"
 
     def plan(self, results: dict[str, Result], chosen: list[str], stalest_first: bool) -> Iterator[str]:
-        """Yields the soak cases in the order in which they run, each with its expected seconds."""
+        """Yields the soak cases in the order in which they run, each with its expected seconds and its lane."""
         cases = {alias: name for name, case in self.cases.items() for alias in [name, *case.aliases.split()]}
         if unknown := [name for name in chosen if name not in cases]:
             sys.exit(f"error: unknown case {' '.join(unknown)}; expected one of: {' '.join(self.cases)}")
@@ -273,12 +275,14 @@ class Table:
             latest = results.get(name)
             # A case that has failed may have ended long before its usual time.
             least = 0 if latest and latest.outcome == "passed" else UNKNOWN_CASE_SECONDS
-            yield f"{name} {max(latest.seconds if latest else 0, self.cases[name].minutes * 60 or least)}"
+            seconds = max(latest.seconds if latest else 0, self.cases[name].minutes * 60 or least)
+            yield f"{name} {seconds} {'background' if self.cases[name].background else 'foreground'}"
 
     def case_variables(self, name: str) -> Iterator[str]:
         case = self.cases[name]
         tests = Row(tests=case.processes or case.kubernetes)
         values = {"ABOUT": case.about, "EXPECT": case.expect, "RUN": case.run, "FILTER": tests.filterset()}
+        values["NEEDS"] = case.needs
         yield from (f"CASE_{key}={shlex.quote(value)}" for key, value in values.items())
         yield f"CASE_TESTS=({shlex.join(tests.tests.split())})"
 
@@ -288,7 +292,8 @@ class Table:
             if latest := results.get(name):
                 state = f"{latest.outcome} {latest.ended[:10]} {latest.commit} {(latest.seconds + 59) // 60} min"
             aliases = case.aliases and f" (also named {', '.join(case.aliases.split())})"
-            yield f"{name:17} {state:40} {case.about}{aliases}"
+            reason = f" [{latest.reason}]" if latest and latest.reason else ""
+            yield f"{name:17} {state:40} {case.about}{aliases}{reason}"
 
 
 def read_tests(path: str) -> list[Test]:
@@ -319,7 +324,7 @@ def parse_arguments() -> argparse.Namespace:
     command("scripts", "print the scripts that run at a depth, as WEIGHT|NEEDS|NAME|COMMAND", "kind", "when")
     command("case", "print the shell variables of a soak case", "name")
     command("results", "print the soak cases with their latest results")
-    command("record", "store the result of a soak case that has just ended", "name", "outcome", "commit", "seconds")
+    command("record", "store the result of a soak case that has just ended", "name", "outcome", "commit", "seconds", "reason")
     plan = command("plan", "print the soak cases to run, with their expected seconds")
     plan.add_argument("--stalest-first", action="store_true")
     plan.add_argument("--cases", default="")
@@ -348,7 +353,7 @@ def output(table: Table, args: argparse.Namespace) -> Iterator[str]:
         case "results":
             yield from table.report(soak_record.read())
         case "record":
-            soak_record.store(args.name, args.outcome, args.commit, int(args.seconds))
+            soak_record.store(args.name, args.outcome, args.commit, int(args.seconds), args.reason)
         case "plan":
             yield from table.plan(soak_record.read(), args.cases.split(), args.stalest_first)
 

@@ -248,6 +248,11 @@ class MakeTest(Checkout):
 
 
 class MakeSoak(Checkout):
+    def setUp(self):
+        super().setUp()
+        # At the lowest priority, the background cases would exceed the timeouts of these tests on a busy machine.
+        self.write("hack/idle.sh", (ROOT / "hack/idle.sh").read_text().replace(" 19 ", " 0 "))
+
     def results(self):
         return [line.split("\t")[:2] for line in (self.work / "tests/soak-results.tsv").read_text().splitlines()[1:]]
 
@@ -271,6 +276,25 @@ class MakeSoak(Checkout):
         self.assertIn("1 passed, 0 failed", self.run_command('make soak CASE="slow older"'))
         self.assertEqual(self.results(), [["long", "passed"]])
         self.assertIn("a long form (also named slow, older)", self.run_command("hack/soak.sh list"))
+
+    def test_background_cases_run_during_the_others_and_count(self):
+        waits = "step waiting bash -c 'until [ -e long-ran ]; do sleep 0.1; done'; touch search-ran; false"
+        cases = f"""search = {{ about = "a search", run = "{waits}", background = true }}
+            later = {{ about = "a later case", run = "touch long-ran; until [ -e search-ran ]; do sleep 0.1; done" }}"""
+        self.write_table(TABLE + cases)
+        output = self.run_command('make soak CASE="search later"', fails=True)
+        self.assertRegex(output, r"Cases:\npassed +later, .*\nFAILED +search, .*\n.*\n1 passed, 1 failed")
+        self.assertEqual(self.results(), [["later", "passed"], ["search", "FAILED"]])
+
+    def test_an_interruption_ends_background_cases(self):
+        self.write_table(TABLE + 'search = { about = "a search", run = "step searching note search", background = true }')
+        self.interrupt('HANG=search CASE="search long" exec hack/soak.sh')
+
+    def test_a_case_that_cannot_run_is_recorded_with_the_reason(self):
+        self.write_table(TABLE.replace('note unreachable"', 'note unreachable", needs = "ext4 fuse"'))
+        self.assertIn("skipped      broken, fuse is missing", self.run_command("LACK=fuse make soak CASE=broken"))
+        self.run_command("make soak CASE=long")
+        self.assertRegex(self.run_command("hack/soak.sh list"), r"broken +skipped .* \[fuse is missing\]")
 
     def test_a_damaged_record_is_reported_and_kept(self):
         self.write("tests/soak-results.tsv", "long\tpassed\ta\t2026-02-01\t5\n<<<<<<< HEAD\n")
