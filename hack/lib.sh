@@ -209,6 +209,9 @@ start_log() {
   mkdir -p "$LOG_DIR"
 }
 
+# Variables with which Cargo builds a release without optimisation, for tests of the procedure.
+UNOPTIMIZED=(CARGO_PROFILE_{RELEASE,DIST}_OPT_LEVEL=0 CARGO_PROFILE_DIST_LTO=false PGO=0)
+
 host_triple() { rustc -vV | sed -n 's/^host: //p'; }
 
 # The linker is named without its path, so that checkouts can share compiled libraries.

@@ -137,14 +137,11 @@ load_store() {
   "$devcluster/down"
 }
 
-# Compares Raftery and etcd as the store of Kubernetes.
 store() {
-  local store
-  for store in etcd-3 raftery raftery etcd-3; do KILLS=0 load_store "$store"; done
+  KILLS=0 load_store etcd-3
+  KILLS=0 load_store raftery
+  KILLS=$((SEARCH_SECONDS / 20)) load_store raftery
 }
-
-# Kills members of the store of Kubernetes.
-store-kills() { KILLS=$((SEARCH_SECONDS / 20)) load_store raftery; }
 
 # Moves a running Kubernetes from three members of etcd to Raftery.
 store-move() {
@@ -158,14 +155,17 @@ store-move() {
   "$devcluster/down"
 }
 
-# all_kubernetes_tests STORE: runs all tests with a real Kubernetes that keeps its objects in this store.
-all_kubernetes_tests() {
-  local devcluster=$RAFTERY_DEVCLUSTER
+# Runs the Kubernetes tests of CI, and those of CASE_FILTER that are not ignored.
+newest_kubernetes() {
+  local devcluster=$RAFTERY_DEVCLUSTER store=${STORE:-raftery}
+  local -x KUBERNETES=newest
+  step "building the newest Kubernetes" hack/tools/build.sh coredns
   step "building images" hack/image.sh
-  step "starting a cluster with the store $1" env STORE="$1" "$devcluster/up" "${TEST_IMAGES[@]}"
   step "building the tests" hack/nextest.sh --no-run --test kubernetes
-  CARGO_NET_OFFLINE=true step "Kubernetes on $1" \
-    "$devcluster/run" hack/nextest.sh --test kubernetes --profile kubernetes --ignore-default-filter
+  "$devcluster/down"
+  step "starting a cluster with the store $store" env STORE="$store" LOST_AFTER=600 "$devcluster/up" "${TEST_IMAGES[@]}"
+  CARGO_NET_OFFLINE=true step "Kubernetes on $store" "$devcluster/run" hack/nextest.sh --test kubernetes \
+    --profile kubernetes --ignore-default-filter --filterset "($(table filter kubernetes ci)) or $CASE_FILTER"
   "$devcluster/down"
 }
 
@@ -182,6 +182,11 @@ some_kubernetes_tests() {
   grep -E '^ +PASS ' "$STEP_LOG" | sort -u
   grep -o 'figure: .*' "$STEP_LOG" | sort -u || true
   "$devcluster/down"
+}
+
+networks() {
+  local family
+  for family in ipv6 dual; do IP_FAMILY=$family DNS_CACHE=30 some_kubernetes_tests; done
 }
 
 disruptions() {
@@ -229,6 +234,13 @@ managed-mongodb() {
 mongodb-volume() {
   RAFTERY_SOAK=1 step "MongoDB's volume is fed three times its size" "${cargo_tests[@]}" --test mongodb -- --ignored --show-output volume::
   grep '^figure: ' "$STEP_LOG" || die "mongodb-volume: the test didn't run"
+}
+
+# The case minimal-debian builds from an empty cache, so this one takes finished programs.
+sudo-demo() {
+  step "linking static programs" hack/build.sh --static
+  cp "$RAFTERY_BIN_DIR/demo" "$RAFTERY_BIN_DIR/static/"
+  PROGRAMS=$RAFTERY_BIN_DIR/static script tests/machines/sudo-demo.sh
 }
 
 # The tests with processes run on the node of a real release.

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Builds the Dockerfile with buildah, and runs its images under the operator in a new development cluster. This
-# machine's Rust and /usr stand in for the base image, so that no registry is needed. Needs root or sudo.
+# machine's Rust and /usr stand in for the base image, so that no registry is needed. The programs are compiled without
+# optimisation, which would take an hour. Needs root or sudo.
 set -euo pipefail
 # shellcheck source=tests/release/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../release/lib.sh"
@@ -18,7 +19,8 @@ cd "$WORK"
 mkdir -p base/root/{etc/alternatives,tmp} target dist
 for name in bin lib lib64; do ln -s usr/$name base/root/$name; done
 cp -a /etc/alternatives base/root/etc/ 2> /dev/null || true
-printf '%s\n' 'FROM scratch' 'COPY root /' 'ENV PATH=/rust/bin:/usr/bin HOME=/root CARGO_HOME=/cargo CARGO_NET_OFFLINE=true' > base/Dockerfile
+printf '%s\n' 'FROM scratch' 'COPY root /' 'ENV PATH=/rust/bin:/usr/bin HOME=/root CARGO_HOME=/cargo CARGO_NET_OFFLINE=true' \
+  "ENV ${UNOPTIMIZED[*]}" > base/Dockerfile
 build --quiet --tag localhost/base base
 
 copy_checkout "$WORK/context"
