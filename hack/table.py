@@ -11,11 +11,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NoReturn
 
+import soak_claims
 import soak_record
 import tomllib
 from soak_record import Result
 
-TABLE = Path(__file__).parent.parent / "tests/table.toml"
+ROOT = Path(__file__).parent.parent
+TABLE = ROOT / "tests/table.toml"
 # The depth "rest" has the tests that "ci" adds to "test".
 WHEN = ("check", "test", "ci", "soak")
 SUITES = ("unit", "processes", "kubernetes")
@@ -263,9 +265,22 @@ class Table:
             if self.is_left_out(suite, "ci", test) and not any(row.matches(test) for row in in_soak):
                 yield f"{test.binary} {test.name} never runs: CI leaves it out, and no soak case names it"
 
+    def cases_by_alias(self) -> dict[str, str]:
+        return {alias: name for name, case in self.cases.items() for alias in [name, *case.aliases.split()]}
+
+    def unproven_claims(self, results: dict[str, Result]) -> Iterator[str]:
+        cases = self.cases_by_alias()
+        for page in sorted([*ROOT.glob("README.md"), *ROOT.glob("docs/**/*.md")]):
+            for line, name in soak_claims.cited_cases(page.read_text()):
+                where = f"error: {page.relative_to(ROOT)}:{line}"
+                if name not in cases:
+                    yield f"{where}: no soak case has the name '{name}'"
+                elif not (latest := results.get(cases[name])) or latest.outcome != "passed":
+                    yield f"{where}: the case {name} has no passing result. Run `make soak CASE={name}`, or call this untested"
+
     def plan(self, results: dict[str, Result], chosen: list[str], stalest_first: bool) -> Iterator[str]:
         """Yields the soak cases in the order in which they run, each with its expected seconds and its lane."""
-        cases = {alias: name for name, case in self.cases.items() for alias in [name, *case.aliases.split()]}
+        cases = self.cases_by_alias()
         if unknown := [name for name in chosen if name not in cases]:
             sys.exit(f"error: unknown case {' '.join(unknown)}; expected one of: {' '.join(self.cases)}")
         names = list(dict.fromkeys(cases[name] for name in chosen) or self.cases)
@@ -324,6 +339,7 @@ def parse_arguments() -> argparse.Namespace:
     command("scripts", "print the scripts that run at a depth, as WEIGHT|NEEDS|NAME|COMMAND", "kind", "when")
     command("case", "print the shell variables of a soak case", "name")
     command("results", "print the soak cases with their latest results")
+    command("claims", "fail if the manual cites a soak case that has no passing result")
     command("record", "store the result of a soak case that has just ended", "name", "outcome", "commit", "seconds", "reason")
     plan = command("plan", "print the soak cases to run, with their expected seconds")
     plan.add_argument("--stalest-first", action="store_true")
@@ -352,6 +368,9 @@ def output(table: Table, args: argparse.Namespace) -> Iterator[str]:
             yield from table.case_variables(args.name)
         case "results":
             yield from table.report(soak_record.read())
+        case "claims":
+            if problems := list(table.unproven_claims(soak_record.read())):
+                sys.exit("\n".join(problems))
         case "record":
             soak_record.store(args.name, args.outcome, args.commit, int(args.seconds), args.reason)
         case "plan":
