@@ -307,6 +307,18 @@ run_and_record() {
   if [[ $result = FAILED && $lane != background ]]; then "$RAFTERY_DEVCLUSTER/down" || true; fi
 }
 
+# run_cases WEIGHTS: runs the planned cases whose weight matches this regular expression.
+run_cases() {
+  local expected
+  while read -r -u 3 name expected _; do
+    if [ -n "$deadline" ] && ((EPOCHSECONDS + expected > deadline)); then
+      summary+=("postponed    $name, which is expected to take $(((expected + 59) / 60)) min")
+    else
+      run_and_record "$name"
+    fi
+  done 3< <(grep -E " ($1)$" <<< "$plan")
+}
+
 # count RESULT...: prints how many cases have one of these results.
 count() { printf '%s\n' "${summary[@]}" | grep -cE "^($(IFS='|' && say "$*")) " || true; }
 
@@ -354,24 +366,16 @@ if [ "$lane" = foreground ]; then
   start_log soak/preparation
   prepare
 fi
-if [[ $lane = foreground && $plan = *\ foreground* && $plan = *\ background* ]]; then
-  RAFTERY_SOAK_DEADLINE=$deadline CASE=$(awk '$3 == "background" { printf "%s ", $1 }' <<< "$plan") \
-    start_step "cases in the background" hack/idle.sh hack/soak.sh background
-  plan=$(grep ' foreground$' <<< "$plan")
-fi
 
-while read -r -u 3 name expected _; do
-  if [ -n "$deadline" ] && ((EPOCHSECONDS + expected > deadline)); then
-    summary+=("postponed    $name, which is expected to take $(((expected + 59) / 60)) min")
-  else
-    run_and_record "$name"
-  fi
-done 3<<< "$plan"
-
-status=0
-if [ -n "${STEP_PIDS[cases in the background]:-}" ]; then
+status=0 background=$(awk '$3 == "background" { printf "%s ", $1 }' <<< "$plan")
+if [[ $lane = foreground && $background && $plan = *\ alone* ]]; then
+  RAFTERY_SOAK_DEADLINE=$deadline CASE=$background start_step "cases in the background" hack/idle.sh hack/soak.sh background
+  run_cases alone
   await_step "cases in the background" || status=1
   mapfile -t -O ${#summary[@]} summary < <(sed -n '/^Cases:$/,$p' "$STEP_LOG" | grep -E '^(passed|FAILED|skipped|postponed) ')
+  run_cases quiet
+else
+  run_cases 'alone|background|quiet'
 fi
 [ "$lane" = background ] || (($(count passed FAILED skipped) > 0)) || die "no case fits into BUDGET=$BUDGET minutes"
 exit $status

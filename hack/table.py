@@ -154,7 +154,7 @@ class Case:
     minutes: int = 0
     aliases: str = ""
     needs: str = ""
-    background: bool = False
+    weight: str = "alone"
 
 
 def fail(*problems: str) -> NoReturn:
@@ -207,6 +207,8 @@ class Table:
         for name, case in self.cases.items():
             if case.run.endswith("long_form") and not (case.processes and case.expect):
                 yield f"the soak case {name} needs `processes` and `expect`, or its own `run`"
+            if case.weight not in ("alone", "background", "quiet"):
+                yield f"the `weight` of the soak case {name} must be alone, background or quiet"
             if case.minutes > CASE_MINUTES_MAX:
                 yield f"the soak case {name} takes more than {CASE_MINUTES_MAX} minutes; shorten or split it"
         names = [*self.cases, *(alias for case in self.cases.values() for alias in case.aliases.split())]
@@ -279,7 +281,7 @@ class Table:
                     yield f"{where}: the case {name} has no passing result. Run `make soak CASE={name}`, or call this untested"
 
     def plan(self, results: dict[str, Result], chosen: list[str], stalest_first: bool) -> Iterator[str]:
-        """Yields the soak cases in the order in which they run, each with its expected seconds and its lane."""
+        """Yields the soak cases in the order in which they run, each with its expected seconds and its weight."""
         cases = self.cases_by_alias()
         if unknown := [name for name in chosen if name not in cases]:
             sys.exit(f"error: unknown case {' '.join(unknown)}; expected one of: {' '.join(self.cases)}")
@@ -291,7 +293,7 @@ class Table:
             # A case that has failed may have ended long before its usual time.
             least = 0 if latest and latest.outcome == "passed" else UNKNOWN_CASE_SECONDS
             seconds = max(latest.seconds if latest else 0, self.cases[name].minutes * 60 or least)
-            yield f"{name} {seconds} {'background' if self.cases[name].background else 'foreground'}"
+            yield f"{name} {seconds} {self.cases[name].weight}"
 
     def case_variables(self, name: str) -> Iterator[str]:
         case = self.cases[name]

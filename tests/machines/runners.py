@@ -279,15 +279,16 @@ class MakeSoak(Checkout):
 
     def test_background_cases_run_during_the_others_and_count(self):
         waits = "step waiting bash -c 'until [ -e long-ran ]; do sleep 0.1; done'; touch search-ran; false"
-        cases = f"""search = {{ about = "a search", run = "{waits}", background = true }}
-            later = {{ about = "a later case", run = "touch long-ran; until [ -e search-ran ]; do sleep 0.1; done" }}"""
+        cases = f"""search = {{ about = "a search", run = "{waits}", weight = "background" }}
+            later = {{ about = "a later case", run = "touch long-ran; until [ -e search-ran ]; do sleep 0.1; done" }}
+            last = {{ about = "a quiet case", run = "grep search tests/soak-results.tsv", weight = "quiet" }}"""
         self.write_table(TABLE + cases)
-        output = self.run_command('make soak CASE="search later"', fails=True)
-        self.assertRegex(output, r"Cases:\npassed +later, .*\nFAILED +search, .*\n.*\n1 passed, 1 failed")
-        self.assertEqual(self.results(), [["later", "passed"], ["search", "FAILED"]])
+        output = self.run_command('make soak CASE="last search later"', fails=True)
+        self.assertRegex(output, r"Cases:\npassed +later, .*\nFAILED +search, .*\npassed +last, .*\n.*\n2 passed, 1 failed")
+        self.assertEqual(self.results(), [["last", "passed"], ["later", "passed"], ["search", "FAILED"]])
 
     def test_an_interruption_ends_background_cases(self):
-        self.write_table(TABLE + 'search = { about = "a search", run = "step searching note search", background = true }')
+        self.write_table(TABLE + 'search = { about = "a search", run = "step searching note search", weight = "background" }')
         self.interrupt('HANG=search CASE="search long" exec hack/soak.sh')
 
     def test_a_case_that_cannot_run_is_recorded_with_the_reason(self):
