@@ -4,7 +4,7 @@
 //! |---|---|---|---|
 //! | `/health` | x | x | etcd's JSON; 503 if a linearizable read fails or an alarm is active |
 //! | `/livez` | x | x | succeeds if the driver makes progress; never needs a quorum |
-//! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner, has valid certificates and data isn't corrupt |
+//! | `/readyz` | x | x | succeeds if this member can serve linearizable reads, is no learner, its data isn't corrupt, and its certificates are valid or no peer's are |
 //! | `/trafficz` | x | x | for load balancers: like `/readyz`, and fails while this member sheds its clients |
 //! | `/livez/CHECK`, `/readyz/CHECK` | x | x | one check of the two |
 //! | `/version` | x | | etcd's JSON |

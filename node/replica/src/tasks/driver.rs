@@ -109,22 +109,21 @@ impl DriverTask {
 
     /// Runs until the node is stopped, this member is removed, or the disk fails.
     pub(crate) async fn run(mut self) -> ExitReason {
-        // Entries that were committed before the start are applied without waiting for an input.
-        self.end_turn();
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let ended = loop {
-            if let Some(ended) = self.wait_for_input(timer.as_mut()).await {
-                break ended;
-            }
-            if let Some(ended) = self.drain_inputs() {
-                break ended;
-            }
+            // The first turn has no input. It applies the entries that were committed before the start.
             self.end_turn();
             if self.driver.is_removed() {
                 // The entries that are committed have already been sent to the other members. In
                 // another turn, this member could grant a vote that ignores entries it has acknowledged.
                 info!("this member was removed from the cluster");
                 break ExitReason::Removed;
+            }
+            if let Some(ended) = self.wait_for_input(timer.as_mut()).await {
+                break ended;
+            }
+            if let Some(ended) = self.drain_inputs() {
+                break ended;
             }
         };
         // The inputs of the last turn may have answered clients.
