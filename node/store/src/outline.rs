@@ -206,7 +206,7 @@ pub(crate) fn segment_of(name: &str) -> Option<SegmentId> {
     SegmentId::of(&format!("{}log", name.strip_suffix(EXTENSION)?))
 }
 
-fn path_for(segment: &Path) -> PathBuf {
+pub(crate) fn path_for(segment: &Path) -> PathBuf {
     segment.with_extension(EXTENSION)
 }
 

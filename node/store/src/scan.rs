@@ -2,6 +2,7 @@
 //! again to find rot (a *scrub*).
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use raftery_fs::{Fs, FsFile};
@@ -10,7 +11,7 @@ use crate::error::StoreIoError;
 use crate::frame::cursor::FrameCursor;
 use crate::log::{DamageReport, SegmentState};
 use crate::manifest::SealedSegment;
-use crate::outline::{Outline, SIZE_FRACTION};
+use crate::outline::{self, Outline, SIZE_FRACTION};
 use crate::segment::{DATA_START, Segment};
 use crate::store::Store;
 
@@ -43,6 +44,15 @@ impl<F: Fs> Store<F> {
         let slot = *(listed.iter()).rfind(|slot| self.log.table.get(**slot).wants_outline)?;
         self.log.table.get_mut(slot).wants_outline = false;
         Some(self.scan(self.log.table.get(slot)).with_outline())
+    }
+
+    /// Returns the paths at which the segments have their outlines, if they have any.
+    #[must_use]
+    pub fn outline_paths(&self) -> Vec<PathBuf> {
+        let segments = self.log.order.iter().map(|slot| self.log.table.get(*slot));
+        segments
+            .map(|state| outline::path_for(&state.segment.path))
+            .collect()
     }
 
     /// Begins to scrub the segment before that of `previous`, or else the newest one, as far as it is synced. So a

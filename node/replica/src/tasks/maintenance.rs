@@ -102,6 +102,8 @@ impl StoreMaintenance {
                     wait = sync_period(written.saturating_sub(before), since.elapsed());
                     since = Instant::now();
                     let done = sync(&state, &log_dir, &driver, &shared, &sync_seconds);
+                    let outline_bytes = scans.outline_bytes(&state);
+                    shared.set_file_bytes(state.read().store.disk_bytes() + outline_bytes);
                     let done = done.and_then(|()| free_space(&state, &shared, wait));
                     let done = done.and_then(|is_done| {
                         scans.take_turn(&state, &shared)?;
@@ -226,7 +228,6 @@ fn sync(
         let free_bytes = free_bytes.unwrap_or(u64::MAX).min(log_free_bytes);
         let _ = driver.send(MaintenanceEvent::Durable { last, free_bytes });
     }
-    shared.set_file_bytes(state.read().store.disk_bytes());
     let wants_checkpoint = state.read().store.wants_checkpoint();
     if wants_checkpoint {
         match checkpoint(state) {

@@ -17,9 +17,13 @@ const TURN_PAUSE: Duration = Duration::from_millis(240);
 const SCRUB_BYTES_PER_TURN: u64 = 1 << 20;
 /// From the end of a scrub to the next one. The first begins at the start, which has read no values.
 const SCRUB_PAUSE: Duration = Duration::from_secs(24 * 3600);
+/// Measuring the outlines takes a system call for each segment.
+const MEASURING_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) struct Scans {
     outline: Option<Scan<RealFs>>,
+    outline_bytes: u64,
+    measuring_due: Instant,
     scrub: Option<Scan<RealFs>>,
     turn_due: Instant,
     scrub_due: Instant,
@@ -34,6 +38,8 @@ impl Scans {
     pub(super) fn new(metrics: &Metrics) -> Self {
         Self {
             outline: None,
+            outline_bytes: 0,
+            measuring_due: Instant::now(),
             scrub: None,
             turn_due: Instant::now(),
             scrub_due: Instant::now(),
@@ -67,6 +73,17 @@ impl Scans {
         while !shared.is_full() && self.outline(state)? && Instant::now() < until {}
         self.turn_due = Instant::now() + TURN_PAUSE;
         Ok(())
+    }
+
+    /// Returns the recent size of all outlines. The store doesn't know it, because they are written without its lock.
+    pub(super) fn outline_bytes(&mut self, state: &StateLock) -> u64 {
+        if Instant::now() >= self.measuring_due {
+            let paths = state.read().store.outline_paths();
+            let files = paths.iter().filter_map(|path| path.metadata().ok());
+            self.outline_bytes = files.map(|file| file.len()).sum();
+            self.measuring_due = Instant::now() + MEASURING_PAUSE;
+        }
+        self.outline_bytes
     }
 
     /// Returns false if no outline is missing.

@@ -81,10 +81,10 @@ pub(crate) async fn bounded_files(node: &Node, segment_bytes: u64) -> Result<u64
         );
         let metric = node.metric("raftery_store_file_bytes").await?;
         let status = node.admin()?.status().await?.store_file_bytes;
-        let is_near = |reported: u64| reported.abs_diff(files) < 64 << 10;
+        let manifest = bytes_below(&node.data.join("store/manifest"))?;
         ensure!(
-            is_near(metric) && is_near(status),
-            "{metric} and {status} for {files}"
+            [metric, status] == [files - manifest; 2],
+            "{metric} and {status} for {files}, of which the manifest has {manifest}"
         );
         Ok(files)
     })
