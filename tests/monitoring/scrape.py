@@ -303,9 +303,10 @@ def soak(machine, cluster, prometheus):
     thread = threading.Thread(target=stutter)
     thread.start()
     try:
-        # A refused large write raises no alarm yet.
+        # Each write has a new key, because the leader would compact old values. A refused large write raises no alarm yet.
+        keys = (f"large{number}" for number in itertools.count())
         for size in 1 << 20, 1 << 14:
-            while "database space exceeded" not in cluster.etcdctl("put", "large", stdin="x" * size).stderr:
+            while "database space exceeded" not in cluster.etcdctl("put", next(keys), stdin="x" * size).stderr:
                 assert time.monotonic() - began < 240, "the quota is never reached"
         await_alert(prometheus, "RafteryNoSpace")
         await_alert(prometheus, "RafteryMemberSlow", began, instance=slow)
