@@ -139,10 +139,10 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
         };
         monitor.end_recording();
         let (id, revision) = (recording.id, recording.stored().revision);
-        // A second conflict at the same revision shows an intent that no upload has followed. It may still be
-        // followed by one, so the history cannot be continued.
-        let is_blocked = recording.is_contested.get()
-            && job.contested_at.replace(Some((id, revision))) == Some((id, revision));
+        let may_retry = recording.is_contested.get() && {
+            job.contested_at.set(Some((id, revision)));
+            !job.conflicts.borrow_mut().note(id, revision)
+        };
         broken = match end {
             None => return Ok(()),
             Some(End::Broken(cause)) => {
@@ -158,9 +158,7 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
                 None
             }
         };
-        if is_blocked {
-            broken = Some((id, revision));
-        } else if recording.is_contested.get() {
+        if may_retry {
             sleep(Duration::from_millis(
                 CONTEST_PAUSE_MS + random() % CONTEST_PAUSE_MS,
             ))

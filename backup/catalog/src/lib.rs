@@ -5,7 +5,7 @@
 //! | What do the names say? | [`name`], `label`, `history`, `catalog` |
 //! | Which histories have writes that no successor has? | `family` |
 //! | Which history does a cluster write? | `succession` |
-//! | May a process store its cluster's next state in that history? | `intent` |
+//! | May a process store its cluster's next state in that history? | `intent`, `conflicts` |
 //! | Which history does a restore read, and at which revision does its cluster begin? | `choice`, `raise` |
 //! | Which histories hold the past of a running cluster? | `ancestry` |
 //! | Which base must be stored, read or verified next? | `care` |
@@ -15,6 +15,7 @@ mod ancestry;
 mod care;
 mod catalog;
 mod choice;
+mod conflicts;
 mod family;
 mod history;
 mod intent;
@@ -32,6 +33,7 @@ pub use self::ancestry::Ancestor;
 pub use self::care::{Care, Work};
 pub use self::catalog::Catalog;
 pub use self::choice::Preference;
+pub use self::conflicts::Conflicts;
 pub use self::history::{BUMP, Flaw, History, Object, Span};
 pub use self::intent::{Intent, Standing, Subject};
 pub use self::label::{Bond, Label, Link, Owner, Raise};

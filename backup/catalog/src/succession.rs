@@ -286,9 +286,13 @@ impl<'a> Inquiry<'a> {
         let own = self.same_id().rfind(|it| it.may_belong_to(self.owner));
         let is_new_lineage =
             cluster.lineage.is_some() && self.same_id().all(|it| it.lineage() != cluster.lineage);
-        // Only a person's recovery raises the revision as it begins a lineage.
+        // Only a person's recovery raises the revision as it begins a lineage. A copy of a recovered cluster is no
+        // higher than that cluster's history.
+        let is_recovered = is_new_lineage
+            && (self.same_id().filter(|it| it.may_belong_to(self.owner)))
+                .all(|it| it.may_precede(cluster.revision));
         if let Some(parent) = own.filter(|it| is_new_lineage || it.owner() != self.owner)
-            && ((is_new_lineage && parent.may_precede(cluster.revision))
+            && (is_recovered
                 || matches!(
                     self.kinship(parent)?,
                     Kinship::Continues | Kinship::Skips | Kinship::Likely

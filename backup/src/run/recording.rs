@@ -16,7 +16,9 @@ use super::monitor::{Monitor, Task};
 use super::queue::Queue;
 use super::trail::Trail;
 use crate::bucket::Bucket;
-use crate::catalog::{Bond, Care, Catalog, Cluster, History, Label, Link, Object, Standing};
+use crate::catalog::{
+    Bond, Care, Catalog, Cluster, Conflicts, History, Label, Link, Object, Standing,
+};
 use crate::client::{Cursor, Session};
 use crate::format::{Fingerprint, Header, Revision};
 use crate::name::{HistoryId, Kind, Name};
@@ -31,6 +33,7 @@ pub(super) struct Job<'a> {
     pub(super) monitor: &'a Monitor,
     /// The history and the revision at which another process has stopped this one, until it stores a recovery point.
     pub(super) contested_at: Cell<Option<(HistoryId, i64)>>,
+    pub(super) conflicts: RefCell<Conflicts>,
     /// A restore in place postpones routine bases and verifications. They would void its receipt, or prolong its downtime.
     pub(super) defers_upkeep: Cell<bool>,
     has_uploaded: Cell<bool>,
@@ -99,6 +102,7 @@ impl<'a> Job<'a> {
             settings,
             monitor,
             contested_at: Cell::new(None),
+            conflicts: RefCell::default(),
             defers_upkeep: Cell::new(monitor.order().is_some_and(|it| it.settings.is_some())),
             has_uploaded: Cell::new(false),
             store_time: Cell::new((None, Instant::now())),
@@ -283,6 +287,7 @@ impl<'a> Recording<'a> {
         if matches!(kind, Kind::Point { .. }) {
             self.last_point.set(Some(name));
             self.job.contested_at.set(None);
+            self.job.conflicts.take();
         }
         Ok(name)
     }

@@ -31,6 +31,7 @@ pub(super) async fn find<'a>(
     job: &'a Job<'a>,
     broken: Option<(HistoryId, i64)>,
 ) -> Result<Option<Recording<'a>>> {
+    let broken = Vec::from_iter(job.conflicts.borrow().blocked().chain(broken));
     let catalog = job.bucket.catalog().await?;
     job.monitor.show_size(&catalog);
     let cluster = identity::describe(job.cluster, job.bucket.owner()).await;
@@ -49,7 +50,7 @@ pub(super) async fn find<'a>(
         None => job.monitor.show_no_history(),
     }
     let (cluster, mut known, mut heads) = (cluster?, BTreeMap::new(), BTreeMap::new());
-    let verified = match newest.filter(|_| broken.is_none()) {
+    let verified = match newest.filter(|_| broken.is_empty()) {
         Some(history) => verified_until(job, history).await?,
         None => None,
     };
@@ -82,8 +83,8 @@ pub(super) async fn find<'a>(
         let kinship = match head(job, history).await {
             Ok(head) => {
                 let (head, _) = heads.entry(history.id).or_insert(head);
-                let is_broken = broken
-                    .is_some_and(|(id, revision)| id == history.id && revision >= head.revision);
+                let is_broken = (broken.iter())
+                    .any(|&(id, revision)| id == history.id && revision >= head.revision);
                 let verified = verified.map(|(_, revision)| revision);
                 kinship(job, &cluster, history, head, is_broken, verified).await?
             }
@@ -99,7 +100,7 @@ pub(super) async fn find<'a>(
     };
     let head = heads.get(&plan.id).copied();
     let start = catalog.directory(plan.id).and_then(History::start);
-    if head.is_none() && start.is_some_and(|it| broken == Some((plan.id, it))) {
+    if head.is_none() && start.is_some_and(|it| broken.contains(&(plan.id, it))) {
         job.bucket.put_label(plan.id, &Label::ABANDONED).await?;
         return Ok(None);
     }

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use raftery_catalog::name::HistoryId;
-use raftery_catalog::{BUMP, Owner, Raise};
+use raftery_catalog::{BUMP, History, Owner, Raise};
 
 use crate::process::{Process, Status, Turn};
 use crate::rules::check_plain_restore;
@@ -263,6 +263,13 @@ impl Scene {
         let revision = history.highest_revision() - if is_named { world.rng.i64(0..3) } else { 0 };
         let restored = world.restore(history, revision, *self.keys.start())?;
         let to = catalog.marked_revision(history.id, revision, is_named);
+        let has_same_mark = |it: &History| {
+            let mark = |is_named| catalog.marked_revision(it.id, it.highest_revision(), is_named);
+            it.id != history.id && [mark(false), mark(true)].contains(&to)
+        };
+        if catalog.histories.iter().any(has_same_mark) {
+            world.note("marks collided", to);
+        }
         let state = world.write(restored, to);
         world.wanted.extend(is_named.then_some(state));
         world.note(

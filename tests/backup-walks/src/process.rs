@@ -7,8 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use raftery_catalog::name::{HistoryId, Kind, Name};
 use raftery_catalog::{
-    Care, Catalog, Cluster, History, Intent, Kinship, Label, Link, Raise, Retention, Standing,
-    Start, Subject, Work,
+    Care, Catalog, Cluster, Conflicts, History, Intent, Kinship, Label, Link, Raise, Retention,
+    Standing, Start, Subject, Work,
 };
 
 use crate::rules::{check_append, check_current, check_deletion};
@@ -31,8 +31,7 @@ pub(crate) struct Process {
     recording: Option<Recording>,
     /// The store's newest time, and when that was first seen.
     store_time: Option<(Option<Timestamp>, i64)>,
-    /// Where another process has stopped this one, and whether that has happened twice.
-    contested_at: Option<(HistoryId, i64, bool)>,
+    conflicts: Conflicts,
 }
 
 struct Recording {
@@ -104,17 +103,15 @@ impl Process {
         if recording.is_contested {
             let (id, revision) = (recording.id, turn.world.revision(recording.stored));
             // In the product, all attempts to begin a history start at one revision.
-            let is_new = catalog.history(id).is_none();
-            let is_blocked = self
-                .contested_at
-                .is_some_and(|it| it.0 == id && (it.1 == revision || is_new));
+            let revision = catalog.history(id).map_or(0, |_| revision);
+            let is_blocked = self.conflicts.note(id, revision);
             let event = if is_blocked { "blocked" } else { "overtaken" };
             turn.world.note(event, id);
-            (self.contested_at, self.recording) = (Some((id, revision, is_blocked)), None);
+            self.recording = None;
             return None;
         }
         let catalog = advanced?;
-        self.contested_at = None;
+        self.conflicts = Conflicts::default();
         let history = catalog.history(recording.id)?;
         let rivals = catalog.rivals(history);
         if rivals
@@ -149,9 +146,8 @@ impl Process {
             match catalog.start(&cluster, &known) {
                 Start::Compare(id) => {
                     let head = head(turn.world, id).ok_or(Status::Busy)?;
-                    let is_blocked = self.contested_at.is_some_and(|(of, revision, is_blocked)| {
-                        is_blocked && of == id && revision >= turn.world.revision(head)
-                    });
+                    let is_blocked = (self.conflicts.blocked())
+                        .any(|(of, revision)| of == id && revision >= turn.world.revision(head));
                     let kinship = match kinship(turn, head) {
                         Kinship::Continues if is_blocked => Kinship::Skips,
                         other => other,
@@ -166,7 +162,7 @@ impl Process {
             }
         };
         if catalog.history(plan.id).is_none()
-            && self.contested_at.is_some_and(|it| it.0 == plan.id && it.2)
+            && self.conflicts.blocked().any(|(id, _)| id == plan.id)
         {
             let abandon = |world: &mut World| _ = world.labels.insert((plan.id, Label::ABANDONED));
             turn.world.upload(abandon);
@@ -174,6 +170,10 @@ impl Process {
         }
         turn.world.note("started", (&plan, &cluster, &known));
         let (world, server) = (&mut *turn.world, turn.server);
+        if catalog.directory(plan.id).is_none() {
+            // The number of a history of which nothing is left may be used again.
+            world.writers.remove(&plan.id);
+        }
         let is_recorded = |wanted| {
             catalog.histories.iter().any(|it| {
                 it.id.cluster_id == server.id

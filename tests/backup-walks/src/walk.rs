@@ -46,8 +46,10 @@ pub fn walk(seed: u64, is_traced: bool) -> Counts {
     for _ in 0..STEPS {
         step(&mut scene, is_calm);
     }
-    // A compaction before its first backup hides from which history an etcd was restored.
-    let may_ask = !is_calm || (is_etcd && scene.world.counts.contains_key("restored"));
+    // A compaction before its first backup hides from which history an etcd was restored. So does the hash in the
+    // raised revision, if another history has the same one.
+    let has_seen = |event| scene.world.counts.contains_key(event);
+    let may_ask = !is_calm || (is_etcd && has_seen("restored")) || has_seen("marks collided");
     settle(&mut scene, may_ask);
     scene.world.counts
 }

@@ -9,7 +9,9 @@ const EXPECTED: &str = "current,forked,refused,contested,unreadable,killed,upgra
     restored,restored by name,chosen,deleted by a person,a base expired,a base before a gap expired";
 
 /// Later walks that have found a fault. A change of the model may blunt them.
-const PAST_SEEDS: [u64; 6] = [4_041, 8_701, 10_577, 42_669, 78_425, 89_299];
+const PAST_SEEDS: [u64; 9] = [
+    4_041, 8_701, 10_577, 14_749, 36_792, 42_669, 46_976, 78_425, 89_299,
+];
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
