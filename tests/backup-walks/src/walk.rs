@@ -13,6 +13,8 @@ const STEPS: usize = 100;
 const UNLIMITED: usize = 1_000;
 /// A process may need several attempts to get past the intents of a process that was killed.
 const SETTLING_ROUNDS: usize = 8;
+/// Three copies of a cluster may first have to get past two blocked histories, which takes two rounds for each.
+const PARTING_ROUNDS: usize = SETTLING_ROUNDS + 4;
 /// Those of the retention, the one before it, and a spare one.
 const DAILY_BASES_MAX: usize = 10;
 
@@ -143,7 +145,7 @@ fn step(scene: &mut Scene, is_calm: bool) {
 /// Without faults, all clusters soon have a history of their own, and keep it while the first one takes writes.
 fn coexist(scene: &mut Scene) {
     let rounds = |scene: &mut Scene| {
-        for _ in 0..SETTLING_ROUNDS {
+        for _ in 0..PARTING_ROUNDS {
             scene.world.time += HOUR;
             scene.write(0);
             for at in 0..scene.sites.len() {
