@@ -1,5 +1,8 @@
 //! Draws requests. There are few keys and leases, so that requests meet what others have left.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use fastrand::Rng;
 use raftery_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -44,6 +47,9 @@ pub(super) struct Generator {
     /// Whether the present transaction may delete all keys from one on. etcd doesn't see that such a delete and a
     /// put have keys in common, and panics if the put needs the old value of a deleted key.
     deletes_to_end: bool,
+    /// The revisions of such transactions, which may have deleted a key and created it again. At such a revision, etcd
+    /// takes the key for deleted: it calculates another hash, and a compaction removes the value.
+    recreating: BTreeSet<i64>,
 }
 
 impl Generator {
@@ -53,12 +59,16 @@ impl Generator {
             revision: 1,
             compacted: 0,
             deletes_to_end: false,
+            recreating: BTreeSet::new(),
         }
     }
 
     /// Learns the revisions from an answer. `header` is `None` if the request was refused.
     pub(super) fn learn(&mut self, step: &Step, header: Option<ResponseHeader>) {
         let Some(header) = header else { return };
+        if matches!(step, Step::Txn(_)) && self.deletes_to_end && header.revision > self.revision {
+            self.recreating.insert(header.revision);
+        }
         self.revision = self.revision.max(header.revision);
         if let Step::Compact(request) = step {
             self.compacted = request.revision;
@@ -75,13 +85,13 @@ impl Generator {
                 Step::Txn(self.txn(DEPTH_MAX))
             }
             83..85 => Step::Compact(CompactionRequest {
-                revision: self.rng.i64(self.compacted - 1..=self.revision + 1),
+                revision: self.revision_that_etcd_handles(self.compacted - 1..=self.revision + 1),
                 // The hash would depend on how far the compaction is.
                 physical: true,
             }),
             85..87 => Step::Hash(HashKvRequest {
                 // etcd remembers hashes of revisions to which it was compacted.
-                revision: self.rng.i64(self.compacted + 1..=self.revision + 1),
+                revision: self.revision_that_etcd_handles(self.compacted + 1..=self.revision + 1),
             }),
             87..91 => Step::Grant(LeaseGrantRequest {
                 id: self.lease(),
@@ -125,6 +135,16 @@ impl Generator {
             }),
         );
         watchers
+    }
+
+    /// The range must end in the future, so that it has such a revision.
+    fn revision_that_etcd_handles(&mut self, range: RangeInclusive<i64>) -> i64 {
+        loop {
+            let revision = self.rng.i64(range.clone());
+            if !self.recreating.contains(&revision) {
+                return revision;
+            }
+        }
     }
 
     fn one_in(&mut self, count: u8) -> bool {
