@@ -10,9 +10,12 @@
 mod fs;
 pub mod le;
 mod mem;
+// `raftery` also runs on macOS, and depends on this crate only for the types of the store.
+#[cfg(target_os = "linux")]
 mod real;
 pub mod small;
 
 pub use fs::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error, path_error, sector_error};
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
+#[cfg(target_os = "linux")]
 pub use real::{RealFile, RealFs};
