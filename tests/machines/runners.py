@@ -300,16 +300,16 @@ class MakeSoak(Checkout):
     def test_the_manual_may_cite_only_cases_that_have_passed(self):
         self.write("tests/soak-results.tsv", "long passed a 2026-02-01 5\nbroken FAILED a 2026-02-01 5\n")
         table = "| Area | Case | Tested |\n|---|---|---|\n| A | {} | `x` |\n\n| B | `y` |\n"
-        self.write("docs/page.md", table.format("`long`, `slow`") + "Run `CASE=NAME make soak`. <!-- soak: older -->")
+        self.write("docs/README.md", table.format("`long`, `slow`") + "Run `CASE=NAME make soak`. <!-- soak: older -->")
         self.run_command("python3 -B hack/table.py claims")
         for text, message in [
-            (table.format("`long`, `broken`"), "page.md:3: the case broken has no passing result"),
-            (table.format(""), "page.md:3: no soak case has the name ''"),
-            ("It is tested. <!-- soak: long cluster -->", "page.md:1: the case cluster has no passing result"),
+            (table.format("`long`, `broken`"), "README.md:3: the case broken has no passing result"),
+            (table.format(""), "README.md:3: no soak case has the name ''"),
+            ("It is tested. <!-- soak: long cluster -->", "README.md:1: the case cluster has no passing result"),
             ("The soak case `cluster` checks it.", "the case cluster has no passing result"),
             ("`make soak CASE=gone` checks it.", "no soak case has the name 'gone'"),
         ]:
-            self.write("docs/page.md", text)
+            self.write("docs/README.md", text)
             self.assertIn(message, self.run_command("python3 -B hack/table.py claims", fails=True))
 
     def test_a_damaged_record_is_reported_and_kept(self):
