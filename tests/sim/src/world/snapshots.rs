@@ -11,7 +11,7 @@ use super::{BrokenProperty, World};
 use crate::disk::DiskError;
 use crate::faults::{happens, micros};
 use crate::invariants::Observation;
-use crate::member::{Input, Member, Running};
+use crate::member::{Input, Member, Patient, Running};
 use crate::queue::Event;
 use crate::streams::{Received, Receiving, Sending};
 
@@ -331,6 +331,7 @@ impl World<'_> {
         let member = self.members.get_mut(&id).expect("installed");
         let running = member.running.as_mut().expect("it runs");
         running.is_install_requested = false;
+        let replaced = std::mem::take(&mut running.node.to_apply);
         let (last, retired) = match running.node.install() {
             Ok(installed) => installed,
             Err(error) => return self.disk_failed(id, error),
@@ -346,6 +347,10 @@ impl World<'_> {
         self.invariants
             .observe(&Observation::Installed { member: id, last })?;
         self.check_state(id)?;
+        // As in the server, background work stops waiting for an entry that the snapshot has replaced.
+        for Patient(writer) in replaced.into_iter().filter_map(|it| it.client) {
+            self.on_background_done(id, &writer, false);
+        }
         self.turn(id, Input::Installed(last, lease_clock_ms))
             .map(drop)
     }
