@@ -59,8 +59,8 @@ pub(crate) struct LeverArgs {
 /// run the same command again to resume. Upgrade the operator first. If your manifests in Git
 /// specify a version, change it there instead.
 ///
-/// After an upgrade, a cluster keeps its formats for a trial period, during which the same command
-/// can roll it back. --finalize ends the trial early, also for a cluster without Kubernetes.
+/// If the upgrade has a trial period (spec.options.upgradeDelay), the same command can roll it back
+/// during that time. --finalize ends the trial early, also for a cluster without Kubernetes.
 #[derive(Debug, Args)]
 #[command(
     mut_args(require_finalize),
