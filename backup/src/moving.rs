@@ -174,6 +174,11 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
         "{} still accepts connections. Stop it, or repeat the migration with --switch",
         answering.join(", ")
     );
+    let asked = Vec::from_iter(plan.source.all.iter().map(Endpoint::name));
+    place.note(&format!(
+        "etcd does not respond at {}. If it has a member at another URL, stop that member now",
+        asked.join(", ")
+    ));
     open(place, &target, &seal, None).await
 }
 

@@ -191,10 +191,10 @@ pub async fn into_cluster(
     may_start_empty: bool,
 ) -> Result<Outcome> {
     place.wait("Connecting");
-    let begun = match cluster.import_state().await? {
+    let (begun, quota_bytes) = match cluster.import_state().await? {
         None => return Ok(Outcome::ServesAlready),
         Some(state) if state.phase() == Phase::Open => return Ok(Outcome::ServesAlready),
-        Some(state) if state.phase() == Phase::Waiting => state.import,
+        Some(state) if state.phase() == Phase::Waiting => (state.import, state.quota_bytes),
         Some(_) => {
             bail!("the cluster has begun a migration; repeat `raftery move`, or use a new cluster")
         }
@@ -219,11 +219,23 @@ pub async fn into_cluster(
             // The members may have all records already. Other data must not replace them.
             data.resume(bucket, begun).await?;
         }
-        Ok(data.send(cluster).await?.map(|it| restored.with(it)))
+        let sent = data.send(cluster, quota_bytes).await?;
+        Ok(sent.map(|it| restored.with(it)))
     };
     let sent = read_choice(bucket, place, &catalog, choice, begun, send).await?;
     sent.map(Outcome::Restored)
         .context("cannot import the backup")
+}
+
+/// A cluster accepts an import that exceeds its quota a little. Returns the warning for such an import.
+#[must_use]
+pub fn quota_warning(bytes: u64, quota_bytes: u64) -> Option<String> {
+    (1..bytes).contains(&quota_bytes).then(|| {
+        format!(
+            "Warning: the data takes {bytes} bytes, but the quota is {quota_bytes}, so the cluster rejects writes with \
+             NOSPACE. Raise --quota-backend-bytes or spec.storage.quota, or delete keys and compact"
+        )
+    })
 }
 
 /// Does all that [`into_cluster`] does, except for sending. Also returns the size of the data, as a quota counts it.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use raftery_backup::restore::quota_warning;
 use raftery_client::{CALL_TIMEOUT, Purpose, Session, User};
 use raftery_import::{Options, Prepared, SendError};
 use raftery_proto::imports as pb;
@@ -36,7 +37,12 @@ async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> R
     connect(&cluster, progress).await?;
     let mut prepared = check(args, progress.clone()).await?;
     progress.wait("Checking the members' memory");
-    if let Some(limit_bytes) = memory_limit(&cluster.separate()).await {
+    let observer = cluster.separate();
+    let state = observer.import_state().await.ok().flatten();
+    let is_new = |it: &pb::MoveState| it.phase() == Phase::Waiting && it.import.is_none();
+    if state.as_ref().is_some_and(is_new)
+        && let Some(limit_bytes) = memory_limit(&observer).await
+    {
         prepared = tokio::task::spawn_blocking(move || prepared.fit_into(limit_bytes)).await??;
     }
     let prepared = Arc::new(prepared);
@@ -56,6 +62,10 @@ async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> R
         SendError::Refused(_) => anyhow!("{} refused it: {error}", cluster.member_name()),
         SendError::File(_) | SendError::Stalled(_) => error.into(),
     })?;
+    let waiting = state.filter(|it| it.phase() == Phase::Waiting);
+    if let Some(warning) = waiting.and_then(|it| quota_warning(last.total_bytes, it.quota_bytes)) {
+        progress.note(&warning);
+    }
     let file = args.target.file();
     Ok(summary(
         file,
@@ -95,15 +105,13 @@ async fn check(args: &ImportArgs, progress: Progress) -> Result<Prepared> {
     Ok(tokio::task::spawn_blocking(move || Prepared::open(&path, options, report)).await??)
 }
 
-/// Returns the lowest memory limit of a voter, unless an import has begun. If the cluster doesn't tell, its members
-/// still check their memory at each step.
+/// Returns the lowest memory limit of a voter. If the cluster doesn't tell, its members still check their memory at
+/// each step.
 async fn memory_limit(cluster: &Session) -> Option<u64> {
     let ask = async |channel| InsightClient::new(channel).member(MemberRequest {}).await;
     let member = cluster.call(CALL_TIMEOUT, Duration::ZERO, ask).await.ok()?;
     let memory = member.into_inner().stored_memory;
-    let limit_bytes = memory.map(|it| it.limit_bytes).filter(|it| *it > 0)?;
-    let state = cluster.import_state().await.ok()??;
-    (state.phase() == Phase::Waiting && state.import.is_none()).then_some(limit_bytes)
+    memory.map(|it| it.limit_bytes).filter(|it| *it > 0)
 }
 
 fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) -> String {

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_backup::Workplace;
 use raftery_backup::moving::{self, Findings, Moved, Plan};
-use raftery_client::{Advice, Endpoint, Endpoints, Purpose, TlsFiles};
+use raftery_client::{Advice, Endpoint, Endpoints, Purpose, TlsFiles, User};
 use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::args::MoveArgs;
 use crate::output::{print, printable};
+use crate::past::option;
 use crate::progress::Progress;
 use crate::target::{Addresses, Target};
 use crate::{login, signals};
@@ -63,7 +64,31 @@ pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
         })
         .await
     });
-    print(format, &moved.await?, describe_moved).map(|()| true)
+    let moved = moved.await.map_err(|error| {
+        let complete = format!("`{} --", command(args, plan.source.user.as_ref()));
+        anyhow!(error.to_string().replace("`raftery move --", &complete))
+    })?;
+    print(format, &moved, describe_moved).map(|()| true)
+}
+
+/// Returns the command for the same two clusters. `--finish` can't detect a member that a retyped `--from` lacks.
+fn command(args: &MoveArgs, user: Option<&User>) -> String {
+    let mut line = "raftery move".to_owned();
+    line += &option("from", &args.from.join(","));
+    line += &option("to", &args.to.join(","));
+    let files = [
+        ("from-cacert", &args.from_cacert),
+        ("from-cert", &args.from_cert),
+        ("from-key", &args.from_key),
+        ("to-cacert", &args.to_cacert),
+        ("to-cert", &args.to_cert),
+        ("to-key", &args.to_key),
+    ];
+    for (name, path) in files {
+        line.extend(path.as_ref().map(|it| option(name, &it.to_string_lossy())));
+    }
+    line.extend(login::name_to_type(user).map(|it| option("user", &it)));
+    line
 }
 
 async fn at_work<T>(

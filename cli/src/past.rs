@@ -237,7 +237,8 @@ impl Past {
     }
 }
 
-fn option(name: &str, value: &str) -> String {
+/// Returns an option for a printed command, with a leading space.
+pub(crate) fn option(name: &str, value: &str) -> String {
     let separator = if value.starts_with('-') { '=' } else { ' ' };
     format!(" --{name}{separator}{}", shell_quote(value))
 }

@@ -147,7 +147,11 @@ impl Outgoing {
     }
 
     /// The outer error concerns the backup, and the inner one the cluster.
-    pub(super) async fn send(self: &Arc<Self>, cluster: &Session) -> Result<Result<Written>> {
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        cluster: &Session,
+        quota_bytes: u64,
+    ) -> Result<Result<Written>> {
         let report = |at: &Progress| {
             if self.written.get().is_some() && at.done_bytes >= at.total_bytes {
                 self.place
@@ -162,7 +166,12 @@ impl Outgoing {
             sent = sender.send().await;
         }
         match sent {
-            Ok(_) => self.written().map(Ok),
+            Ok(last) => {
+                if let Some(warning) = super::quota_warning(last.total_bytes, quota_bytes) {
+                    self.place.note(&warning);
+                }
+                self.written().map(Ok)
+            }
             Err(SourceError::Read(error)) => Err(error),
             Err(SourceError::Send(SendError::Refused(status)))
                 if status.code() == Code::InvalidArgument =>

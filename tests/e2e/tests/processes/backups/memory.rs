@@ -1,4 +1,4 @@
-//! A restore that exceeds the memory limit names a sufficient one.
+//! A restore says what to do if it exceeds the memory limit or the quota.
 
 use anyhow::Context;
 use etcd_client::{GetOptions, Txn, TxnOp};
@@ -8,6 +8,7 @@ use raftery_e2e::wait;
 use super::program::Backup;
 use super::{back_up, quick_cluster, single};
 use crate::shares::control_group::ControlGroup;
+use crate::snapshots::history::write_large;
 use crate::snapshots::{TIMEOUT, start_waiting};
 
 /// With 1,000 bytes each, they exceed a limit of 64 MiB.
@@ -43,5 +44,22 @@ async fn the_printed_limit_completes_a_restore() -> Outcome {
     let mut client = target.nodes[0].client().await?;
     assert_eq!(client.get("/", Some(count)).await?.count(), KEYS);
     assert_eq!(group.oom_kills()?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_restore_above_the_quota_warns() -> Outcome {
+    let (source, backup) = (single().await?, Backup::in_directory()?);
+    write_large(&source.nodes[0], "large", 8).await?;
+    back_up(&backup, &source, 0..1).await?;
+    for (quota, is_full) in [("3000000", true), ("5000000", false)] {
+        let mut target = quick_cluster(1)?;
+        target.set("quota-backend-bytes", quota);
+        start_waiting(&mut target).await?;
+        let notes = backup.restore_into(&target, &[]).await?.notes;
+        assert_eq!(notes.contains("NOSPACE"), is_full, "{notes}");
+        let mut client = target.nodes[0].client().await?;
+        assert_eq!(client.put("key", "value", None).await.is_err(), is_full);
+    }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! A move is interrupted while clients write and hold locks. Each test takes it back, and then finishes it.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use raftery_e2e::bare::Node;
 use raftery_e2e::environment::{is_soak, seed};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::recorder::Recorder;
-use raftery_e2e::{linear, wait};
+use raftery_e2e::{environment, linear, process, wait};
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::move_state::Phase;
 use rustix::process::Signal;
@@ -18,7 +18,7 @@ use super::rig::Rig;
 use super::tap::{Moment, Tap};
 use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::write_large;
-use crate::snapshots::{channel, report, start_waiting};
+use crate::snapshots::{channel, isolated, report, start_waiting};
 
 /// A base with these values takes four steps or more.
 const LARGE_VALUES: usize = 16;
@@ -231,8 +231,17 @@ async fn a_failing_switch_command_takes_the_fence_back() -> Outcome {
     // The fence stays if the command has stopped etcd before it failed.
     let switch = format!("{} && sleep 0.5 && false", trial.rig.switch()?);
     let output = trial.rig.run(&[&switch], 1).await?;
-    assert!(output.contains("--finish"), "{output}");
-    trial.rig.run(&["--finish"], 0).await?;
+    let printed = output.split('`').find(|it| it.ends_with(" --finish"));
+    let finish = printed.and_then(|it| it.strip_prefix("raftery "));
+    let mut shell = isolated("/bin/sh".as_ref());
+    shell.args([
+        "-c",
+        &format!("\"$0\" {} 2>&1", finish.context(output.clone())?),
+    ]);
+    shell.arg(environment::raftery()?);
+    let output = process::run(&mut shell.into()).await?;
+    let silent = format!("etcd does not respond at {}.", trial.rig.from[0]);
+    assert!(output.contains(&silent), "{output}");
     trial.rig.restart_etcd().await?;
     let output = trial.rig.run(&["--finish"], 1).await?;
     assert!(output.contains("also accepts connections"), "{output}");

@@ -9,7 +9,7 @@ use super::etcds::Etcd;
 use super::history::{write_large, write_random};
 use super::refusals::check_import_fails;
 use super::view::{Digest, View};
-use super::{BUMP, TIMEOUT, import, start, start_waiting, text};
+use super::{BUMP, TIMEOUT, import, importer, start, start_waiting, text};
 
 const QUOTA: &str = "quota-backend-bytes";
 
@@ -28,7 +28,11 @@ async fn data_above_the_quota_is_imported_with_an_alarm() -> Outcome {
     sent.nodes[0].kill()?;
     sent.set(QUOTA, "3000000");
     start_waiting(&mut sent).await?;
-    import(&sent.nodes[0], &file, &[]).await?;
+    let output = tokio::process::Command::from(importer(&sent.nodes[0], &file, &[])?).output();
+    let output = output.await?;
+    let notes = String::from_utf8(output.stderr)?;
+    assert!(output.status.success(), "{notes}");
+    assert!(notes.contains("the quota is 3000000, so"), "{notes}");
     copied.set(QUOTA, "3000000");
     copied.set("import-file", &text(&file));
     start(&mut copied).await?;
