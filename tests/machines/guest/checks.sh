@@ -28,4 +28,4 @@ put() { prints '"revision"' request v3/kv/put --data '{"key": "a2V5", "value": "
 has_value() { prints '"dmFsdWU="' request v3/kv/range --data '{"key": "a2V5"}'; }
 
 # The test defines `log`.
-has_pools_for_512_mib() { prints '"container_limit_mib":512,"sum_mib":160,' log; }
+has_budget_for_512_mib() { prints '"container_limit_mib":512,"sum_mib":416}' log; }

@@ -33,7 +33,7 @@ node start
 check "containerd loads an image" soon in_node n1 ctr --namespace k8s.io images import /mnt/bin/pause.tar
 cp /mnt/tests/machines/guest/pod.yaml "$config/pods/"
 check "a member in a pod takes a put" soon put
-check "its pools follow the pod's limit" soon has_pools_for_512_mib
+check "its budget follows the pod's limit" soon has_budget_for_512_mib
 check "it runs in the machine's cgroup" grep -q "^0::/$DC_ID/n1/kubepods/" "/proc/$(pgrep -x raftery-node)/cgroup"
 
 node freeze

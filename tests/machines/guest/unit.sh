@@ -32,7 +32,7 @@ check "it has its data" soon has_value
 for limit in raftery-node.service:MemoryMax raftery-node.service:MemoryHigh system.slice:MemoryHigh; do
   systemctl set-property --runtime "${limit%:*}" "${limit#*:}=512M"
   timeout 180 systemctl restart raftery-node
-  check "its pools follow $limit" soon has_pools_for_512_mib
+  check "its budget follows $limit" soon has_budget_for_512_mib
   check "it serves with that limit" has_value
   systemctl set-property --runtime "${limit%:*}" "${limit#*:}=infinity"
 done
