@@ -7,11 +7,15 @@ mod patroni;
 mod python;
 mod rust;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use raftery_e2e::process;
-use raftery_e2e::side_by_side::{SideBySide, System};
+use raftery_e2e::side_by_side::{Answers, SideBySide, System};
 use tokio::process::Command;
 use tonic::Status;
+
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs a program that uses a cluster, and compares what it prints. It must succeed.
 async fn run_with_both(
@@ -27,6 +31,11 @@ async fn run_with_both(
         let output = output.map_err(|error| Status::internal(format!("{error:#}")))?;
         Ok(output.lines().map(str::to_owned).collect::<Vec<_>>())
     };
-    let answers = both.compare(what, run).await;
+    // `compare` has the timeout of a single request, which a busy machine can need to start an interpreter.
+    let runs = futures::future::join(run(&both.etcd), run(&both.raftery));
+    let ended = tokio::time::timeout(PROGRAM_TIMEOUT, runs).await;
+    let (etcd, raftery) = ended.expect("the program ends with both systems");
+    let answers = Answers { etcd, raftery };
+    both.check_same(what, &answers);
     answers.raftery.expect("the program succeeds");
 }
