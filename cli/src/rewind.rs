@@ -205,7 +205,10 @@ impl Rewind<'_> {
         self.advice = Some(match plan.goal {
             Side::Past => format!("{}\n{undo}", self.hint("continue the rewind", "resume")),
             Side::Preview => {
-                plan.append(&Record::UndoStarted)?;
+                // A plan that was never applied has nothing to undo, and stays usable.
+                if !plan.pending().is_empty() || !plan.unanswered().is_empty() {
+                    plan.append(&Record::UndoStarted)?;
+                }
                 self.hint("continue the undo", "undo")
             }
         });

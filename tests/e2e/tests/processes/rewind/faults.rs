@@ -226,6 +226,21 @@ async fn lose_keys(fixture: &mut Fixture) -> Result<(Data, String)> {
 }
 
 #[tokio::test]
+async fn a_plan_that_was_undone_before_it_was_applied_can_be_applied() -> Outcome {
+    let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+    let (past, line) = lose_keys(&mut fixture).await?;
+    fixture
+        .expect(&format!("{line} --dry-run"), 0, "--resume")
+        .await?;
+    fixture
+        .expect("--undo p -y", 0, "0 to create, 0 to update, 0 to delete")
+        .await?;
+    fixture.expect("--resume p -y", 0, "5 of 5 keys").await?;
+    assert_eq!(fixture.data().await?, past);
+    Ok(())
+}
+
+#[tokio::test]
 async fn resume_and_undo_need_no_history() -> Outcome {
     for program in PROGRAMS {
         let mut fixture = Fixture::start(program, 1, &[]).await?;
