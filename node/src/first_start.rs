@@ -73,7 +73,8 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
         }
         None if config.import.bump_revision > 0 || config.import.drop_users => {
             warn!(
-                "--bump-revision and --drop-users have no effect, since this node has nothing to import"
+                "--bump-revision and --drop-users have no effect, since this node has nothing to import. With \
+                 --wait-for-import, pass them to `raftery import` instead"
             );
         }
         None => {}

@@ -5,7 +5,9 @@
 use std::collections::BTreeSet;
 
 use raftery_api::{BootstrapInfo, NodeTls};
-use raftery_config::{BUMP_FLAG, ClusterStart, NodeConfig, Remedy, shell_path, shell_quote};
+use raftery_config::{
+    BUMP_FLAG, ClusterStart, ClusterState, NodeConfig, Remedy, shell_path, shell_quote,
+};
 use raftery_fs::RealFs;
 use raftery_proto::peer::KnownMember;
 use raftery_replica::error::StartError;
@@ -70,6 +72,10 @@ pub(crate) async fn advise(error: RunError, config: &NodeConfig, mut roster: Ros
     if !urls.is_empty() {
         update_from_peers(&mut roster, config, urls, cause).await;
     }
+    let error = match bootstrap_advice(config, &roster, cause) {
+        Some(advice) => error.with_advice(&advice),
+        None => error,
+    };
     match advice(config, roster, cause) {
         Some(advice) if config.tls.client.is_some() => error.with_advice(&format!(
             "First set ETCDCTL_CACERT and any other credentials of your clients in the environment. {advice}"
@@ -104,6 +110,22 @@ async fn update_from_peers(
     }
 }
 
+/// A restore that has left an old member running looks like the loss of this node's disk.
+fn bootstrap_advice(config: &NodeConfig, roster: &Roster, cause: Cause) -> Option<String> {
+    let is_new =
+        matches!(config.start, ClusterStart::Static { state, .. } if state == ClusterState::New);
+    let expects_data = config.import.is_awaited || config.import.file.is_some();
+    let running = roster.members.iter().filter(|it| roster.is_running(it));
+    let running = Vec::from_iter(running.map(|it| it.name.as_str())).join(", ");
+    let may_be_restore = expects_data || !roster.has_running_quorum();
+    (cause == Cause::Refused && is_new && may_be_restore && !running.is_empty()).then(|| {
+        format!(
+            "If you are replacing that cluster, for example in a restore, ignore the following steps: stop {running}, \
+             and start every member with a new, empty data directory."
+        )
+    })
+}
+
 /// Returns `None` if no cluster is known that the node could join.
 fn advice(config: &NodeConfig, mut roster: Roster, cause: Cause) -> Option<String> {
     if cause == Cause::Removed {
@@ -134,7 +156,7 @@ fn advice(config: &NodeConfig, mut roster: Roster, cause: Cause) -> Option<Strin
     Some(match running[..] {
         _ if roster.has_running_quorum() => rejoin.to_string(),
         [survivor] => format!(
-            "{rejoin} If the stopped members are lost for good, the writes that only they had are lost too. {}",
+            "{rejoin} If the stopped members or their data are lost for good, the writes that only they had are lost too. {}",
             rejoin_survivor(config, survivor, cause, &format!(" {BUMP_FLAG}"))
         ),
         _ => format!(
@@ -312,6 +334,25 @@ mod tests {
                 let (_, steps) = advice.split_once(": (1) ").unwrap();
                 assert!(steps.starts_with(first_step), "{advice}");
                 assert_eq!(advice.contains("touch"), cause == Cause::Damaged);
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_that_may_be_part_of_a_restore_names_the_old_members_that_run() {
+        for (running, is_awaited, cause, expected) in [
+            (&[3][..], false, Cause::Refused, Some("stop m3,")),
+            (&[2, 3][..], true, Cause::Refused, Some("stop m2, m3,")),
+            (&[2, 3][..], false, Cause::Refused, None),
+            (&[][..], true, Cause::Refused, None),
+            (&[3][..], true, Cause::Damaged, None),
+        ] {
+            let mut config = NodeConfig::default();
+            config.import.is_awaited = is_awaited;
+            let advice = bootstrap_advice(&config, &Roster::of_size(3, running), cause);
+            match (advice, expected) {
+                (Some(advice), Some(expected)) => assert!(advice.contains(expected), "{advice}"),
+                (advice, expected) => assert_eq!(advice.as_deref(), expected),
             }
         }
     }
