@@ -42,7 +42,11 @@ impl Session {
             Err(status) if status.code() == Code::Unimplemented => {
                 bail!("the target must be a new cluster of Raftery 0.7.0 or later")
             }
-            Err(status) => bail!("cannot ask the target for its state: {}", describe(&status)),
+            Err(status) => bail!(
+                "cannot ask the target for its state: {}. Check that a majority of the new members is running; a \
+                 member that has exited names the reason in its log",
+                describe(&status)
+            ),
         }
     }
 
@@ -107,7 +111,8 @@ impl Session {
             {
                 warn(
                     "Warning: a member is down, slow or short of space, so the import continues without it. Afterwards, \
-                 check with `raftery status` that it catches up",
+                     check with `raftery status` that it catches up. If it still runs with the data of an old cluster, \
+                     stop it now, and start it with an empty data directory",
                 );
             }
             Ok(_) | Err(_) => {}

@@ -120,8 +120,9 @@ fn bootstrap_advice(config: &NodeConfig, roster: &Roster, cause: Cause) -> Optio
     let may_be_restore = expects_data || !roster.has_running_quorum();
     (cause == Cause::Refused && is_new && may_be_restore && !running.is_empty()).then(|| {
         format!(
-            "If you are replacing that cluster, for example in a restore, ignore the following steps: stop {running}, \
-             and start every member with a new, empty data directory."
+            "If you are replacing that cluster, stop {running}, and start every member with a new, empty data directory. \
+             A restore also needs --wait-for-import or --import-file. The following steps apply only if you keep that \
+             cluster."
         )
     })
 }
