@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use raftery_client::Selection;
+pub use raftery_import::quota_warning;
 use raftery_proto::imports::Source;
 use raftery_proto::imports::move_state::Phase;
 use serde::Serialize;
@@ -225,17 +226,6 @@ pub async fn into_cluster(
     let sent = read_choice(bucket, place, &catalog, choice, begun, send).await?;
     sent.map(Outcome::Restored)
         .context("cannot import the backup")
-}
-
-/// A cluster accepts an import that exceeds its quota a little. Returns the warning for such an import.
-#[must_use]
-pub fn quota_warning(bytes: u64, quota_bytes: u64) -> Option<String> {
-    (1..bytes).contains(&quota_bytes).then(|| {
-        format!(
-            "Warning: the data takes {bytes} bytes, but the quota is {quota_bytes}, so the cluster rejects writes with \
-             NOSPACE. Raise --quota-backend-bytes or spec.storage.quota, or delete keys and compact"
-        )
-    })
 }
 
 /// Does all that [`into_cluster`] does, except for sending. Also returns the size of the data, as a quota counts it.

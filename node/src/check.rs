@@ -102,6 +102,9 @@ fn check(mut config: NodeConfig) -> Result<()> {
         && let Some(source) = open_source(&config, None)?
     {
         print(&source.prepared.memory(container_limit_bytes())?.to_string());
+        if let Some(warning) = source.quota_warning(&config) {
+            print(&warning);
+        }
     }
     let snapshot = (config.import.file.as_ref()).filter(|file| has_data && file.is_file());
     if let Some(file) = snapshot {

@@ -62,6 +62,9 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
             return Err(ConfigError::Import(why).into());
         }
         Some(source) => {
+            if let Some(warning) = source.quota_warning(config) {
+                warn!("{}", warning.trim_start_matches("Warning: "));
+            }
             if let Some(etcd) = &source.own_cluster {
                 first.config = adopt_members(config, etcd)?;
             }

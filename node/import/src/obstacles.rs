@@ -149,6 +149,17 @@ pub(crate) fn describe_large_write(
     )
 }
 
+/// A cluster accepts an import that exceeds its quota a little. Returns the warning for such an import.
+#[must_use]
+pub fn quota_warning(bytes: u64, quota_bytes: u64) -> Option<String> {
+    (1..bytes).contains(&quota_bytes).then(|| {
+        format!(
+            "Warning: the data takes {bytes} bytes, but the quota is {quota_bytes}, so the cluster rejects writes with \
+             NOSPACE. Raise --quota-backend-bytes or spec.storage.quota, or delete keys and compact"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Write;

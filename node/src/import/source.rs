@@ -7,7 +7,7 @@ use std::time::Instant;
 use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
-use raftery_import::{FitError, Options, PrepareError, Prepared, Unpacker};
+use raftery_import::{FitError, Options, PrepareError, Prepared, Unpacker, quota_warning};
 use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
@@ -56,6 +56,13 @@ pub(crate) enum ImportStartError {
 impl Source {
     pub(crate) fn description(&self) -> ImportSource {
         import_source(self.prepared.source)
+    }
+
+    pub(crate) fn quota_warning(&self, config: &NodeConfig) -> Option<String> {
+        quota_warning(
+            self.description().logical_bytes(),
+            config.quota_backend_bytes,
+        )
     }
 
     /// Checks that a new cluster with this quota takes the source.

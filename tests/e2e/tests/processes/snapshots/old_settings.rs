@@ -154,6 +154,9 @@ async fn old_settings_are_checked_and_then_take_over() -> Outcome {
     let snapshot = format!("--import-file={}", text(&file));
     let output = check(node, &[&snapshot]).await?;
     assert_eq!(output.matches("deprecated").count(), 3, "{output}");
+    assert!(!output.contains("NOSPACE"), "{output}");
+    let output = check(node, &[&snapshot, "--quota-backend-bytes=600000"]).await?;
+    assert!(output.contains("rejects writes with NOSPACE"), "{output}");
     let https = format!("--listen-client-urls=https://{LOOPBACK}:1");
     check(node, &[&https, "--auto-tls"]).await?;
     for (flags, why) in [
@@ -174,8 +177,10 @@ async fn old_settings_are_checked_and_then_take_over() -> Outcome {
 
     stop(&mut cluster.nodes).await?;
     cluster.nodes[0].switch_to(Program::Raftery);
+    cluster.nodes[0].set("quota-backend-bytes", "600000");
     start(&mut cluster).await?;
     let node = &cluster.nodes[0];
+    assert!(node.log().contains("rejects writes with NOSPACE"));
     assert_eq!(node.client().await?.get("kept", None).await?.count(), 1);
     assert!(node.log().contains("use --watch-progress-notify-interval"));
     let url = format!("http://{LOOPBACK}:{port}/livez");
