@@ -11,6 +11,8 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
+use crate::machines::after_mounts;
+
 const TIMEOUT: Duration = Duration::from_secs(120);
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -20,6 +22,12 @@ async fn status_names_each_cause_and_its_advice_works() -> Outcome {
     let delay = cluster.directory().join("delay");
     cluster.set("test-playground-file", &delay.to_string_lossy());
     cluster.set("quota-backend-bytes", "8000000");
+    // The host's disk may be nearly full or slow, which would be a problem of its own.
+    for node in &mut cluster.nodes {
+        std::fs::create_dir(&node.data)?;
+        let data = node.data.display();
+        node.launcher = after_mounts(&format!("mount -t tmpfs -o size=2g none '{data}'"));
+    }
     cluster.start().await?;
     let healthy = async || shell(&cluster, &status(&cluster, "--exit-code")).await;
     let (text, _) = wait::until("no problem", TIMEOUT, healthy).await?;

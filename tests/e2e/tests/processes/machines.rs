@@ -169,7 +169,7 @@ fn after(commands: &str) -> Vec<String> {
 }
 
 /// Like `after`, in a mount namespace that ends with the process.
-fn after_mounts(commands: &str) -> Vec<String> {
+pub(crate) fn after_mounts(commands: &str) -> Vec<String> {
     let unshare = ["unshare", "--map-root-user", "--mount"].map(String::from);
     [unshare.into(), after(commands)].concat()
 }
