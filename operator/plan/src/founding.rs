@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::decision::{Decision, Obstacle};
+use crate::ids::ClusterId;
 use crate::observed::{ClaimTemplate, Identity};
-use crate::restore_state::Note;
+use crate::restore_state::{AttemptState, Note};
 use crate::step::Step;
 use crate::view::{ClusterView, Presence};
 use crate::{disks, size};
@@ -121,7 +122,7 @@ fn create_with_majority(view: &ClusterView<'_>) -> Option<Decision> {
         && (view.observed.ordinals.keys())
             .all(|at| view.node(*at).is_some() || is_empty(view, *at));
     // A founder that no longer responds may have created the cluster.
-    let has_no_rival = view.notes.cluster_id.is_none() || noted_founder(view).is_some();
+    let has_no_rival = requested_cluster(view).is_none() || noted_founder(view).is_some();
     create_cluster(view)
         .filter(|_| is_blank && has_no_rival && is_enough_to_restore(view, 0..view.spec.replicas))
 }
@@ -137,9 +138,15 @@ fn is_empty(view: &ClusterView<'_>, ordinal: u32) -> bool {
     })
 }
 
+/// Returns the cluster that a node was asked to create. The client Service remembers it if the status is lost.
+fn requested_cluster(view: &ClusterView<'_>) -> Option<ClusterId> {
+    let released = (view.notes.attempt.as_ref()).filter(|it| it.state == AttemptState::Released);
+    (view.notes.cluster_id).or(released.map(|it| it.cluster_id))
+}
+
 /// An earlier request to create the cluster may still arrive, so the choice must not change.
 fn noted_founder(view: &ClusterView<'_>) -> Option<u32> {
-    let noted = view.notes.cluster_id?;
+    let noted = requested_cluster(view)?;
     let mut ordinals = view.observed.ordinals.keys().copied();
     ordinals.find(|at| (view.node(*at)).is_some_and(|it| it.incarnation.cluster_ids().0 == noted))
 }

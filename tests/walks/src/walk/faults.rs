@@ -81,7 +81,9 @@ impl Walk<'_> {
         }
         if model.notes.founded
             || model.raft.open
-            || model.notes.cluster_id.is_none() && model.raft.cluster_id.is_some()
+            || model.notes.cluster_id.is_none()
+                && model.notes.attempt.is_none()
+                && model.raft.cluster_id.is_some()
         {
             return !model.is_quorum(|id| self.can_return(id));
         }

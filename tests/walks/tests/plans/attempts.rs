@@ -129,7 +129,16 @@ fn a_late_decision_to_abandon_beats_an_unrecorded_release() {
 
 #[test]
 fn a_restore_that_may_have_opened_waits_for_a_person() {
-    let doubts: [fn(&mut Model); 2] = [
+    let doubts: [fn(&mut Model); 3] = [
+        // The second loss of the status finds the attempt released.
+        |model| {
+            model.turn();
+            power(model, 0, Power::Down);
+            for _ in 0..2 {
+                model.notes = Notes::default();
+                model.run(3);
+            }
+        },
         |model| {
             model.turn();
             model.notes = Notes::default();
