@@ -56,11 +56,10 @@ impl<'a> ClusterView<'a> {
             .note(placed)
             .map(|note| note.slowness)
             .unwrap_or_default();
-        // A member returns from a restart with the penalties for its absence.
-        if self
-            .pod(placed.ordinal)
-            .is_none_or(|pod| self.uptime(pod) < self.trend_time())
-        {
+        // A member returns from a restart or an outage with the penalties for its absence.
+        let has_restarted =
+            (self.pod(placed.ordinal)).is_none_or(|pod| self.uptime(pod) < self.trend_time());
+        if has_restarted || self.time_unreachable(placed) >= self.trend_time() {
             return known.without_trend();
         }
         if !self.is_heard(placed) || placed.member.is_learner || !self.are_scores_reliable() {

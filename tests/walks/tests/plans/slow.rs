@@ -152,6 +152,23 @@ fn absence_and_distance_make_no_member_slow() {
 }
 
 #[test]
+fn two_outages_make_no_member_slow() {
+    let mut model = Model::founded(3);
+    model.spec.fail_slow = FailSlow::Replace;
+    model.spec.unresponsive_after = Duration::from_secs(600);
+    model.run(200);
+    for _ in 0..2 {
+        for (is_frozen, turns) in [(true, 100), (false, 10)] {
+            model.set_frozen(1, is_frozen);
+            for _ in 0..turns {
+                assert_eq!(model.turn().step, None);
+                assert_eq!(model.notes.members[1].slowness.since, None);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_slow_member_stays_if_its_successor_is_slow() {
     let mut model = with_slow(1, FailSlow::Replace);
     let before = disks(&model);
