@@ -219,6 +219,14 @@ impl ClusterView<'_> {
                     self.advise_replacement(ordinal, None)
                 ))
             }
+            WaitingFor::Machine if let Some(blank) = self.blank_occupant(ordinal) => {
+                let (claim, pod) = (self.spec.claim_name(blank), self.spec.pod_name(blank));
+                let delete = self.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
+                wait.because(Obstacle::PodUnschedulable).advise(format!(
+                    "Its volume is on the Kubernetes node of {pod}, which has no data. If that node \
+                     has room for only one of them, run {delete}. Otherwise, see {describe}."
+                ))
+            }
             WaitingFor::Machine => wait.because(Obstacle::PodUnschedulable).advise(format!(
                 "Add a Kubernetes node or a volume that fits, or change spec.replicas, \
                  spec.resources or spec.podTemplate with {edit}."

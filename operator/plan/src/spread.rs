@@ -164,6 +164,16 @@ impl<'a> ClusterView<'a> {
             && needed.is_some_and(|needed| taken.any(|it| it.node == needed.name))
     }
 
+    /// Returns a pod without data that runs on the Kubernetes node which has the volume of this ordinal.
+    pub(crate) fn blank_occupant(&self, ordinal: u32) -> Option<u32> {
+        let needed = self.seen(ordinal)?.machine.as_ref()?;
+        self.observed.ordinals.keys().copied().find(|at| {
+            self.node(*at).is_some_and(|it| it.identity.is_none())
+                && (self.claim(*at)).is_some_and(|it| it.member.is_none() && !it.terminating)
+                && self.place(*at).is_some_and(|it| it.node == needed.name)
+        })
+    }
+
     /// Returns why a temporary member keeps voting in place of this vacant ordinal.
     pub(crate) fn why_vacant(&self, ordinal: u32) -> Option<String> {
         if !self.has_all_voters()

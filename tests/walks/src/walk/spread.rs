@@ -27,13 +27,17 @@ impl Walk<'_> {
         });
     }
 
-    /// A person follows the advice for two voters whose volumes are on a machine with room for one pod.
+    /// A person follows the advice for two pods whose volumes are on a machine with room for one pod.
     pub(super) fn resolve_shared_node(&mut self, plan: &Plan) {
         let advice = plan.stalled.and(plan.advice.as_deref()).unwrap_or_default();
         if advice.contains("node of another voter")
             && let Some(replace) = printed(plan, "raftery replace")
         {
             self.model.execute(replace);
+        } else if let Some((_, rest)) = advice.split_once("has room for only one of them")
+            && let Some(delete) = rest.split('`').nth(1)
+        {
+            self.model.execute(delete);
         }
     }
 
