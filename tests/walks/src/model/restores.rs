@@ -145,8 +145,11 @@ impl Model {
                 !self.restores.replaced.contains(&key),
                 "nothing restores twice",
             );
+            // Nothing shows a lineage whose members are all silent after the loss of the status.
+            let is_unknowable =
+                self.restores.lineage.is_none() && !self.voters().any(|id| self.is_live(id));
             self.require(
-                note.request.lineage == self.lineage(),
+                note.request.lineage == self.lineage() || (note.request.discards && is_unknowable),
                 "a restore only ends the lineage that it names",
             );
             self.restores.replaced.push(key);
