@@ -79,15 +79,17 @@ impl Walk<'_> {
         if model.awaits_recovery() {
             return false;
         }
-        if model.notes.founded
-            || model.raft.open
-            || model.notes.cluster_id.is_none()
-                && model.notes.attempt.is_none()
-                && model.raft.cluster_id.is_some()
-        {
-            return !model.is_quorum(|id| self.can_return(id));
+        let lacks_quorum = !model.is_quorum(|id| self.can_return(id));
+        let has_unusable_disk =
+            model.raft.leader.is_none() && model.claims.keys().any(|at| !self.is_usable(*at));
+        if model.notes.founded || model.raft.open {
+            lacks_quorum
+        } else if model.notes.cluster_id.is_none() && model.raft.cluster_id.is_some() {
+            // The founder of a restored cluster may be beyond the present size.
+            lacks_quorum || (model.notes.attempt.is_some() && has_unusable_disk)
+        } else {
+            has_unusable_disk
         }
-        model.raft.leader.is_none() && model.claims.keys().any(|ordinal| !self.is_usable(*ordinal))
     }
 
     pub(super) fn can_return(&self, id: MemberId) -> bool {
