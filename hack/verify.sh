@@ -70,6 +70,7 @@ check "shellcheck, ruff, mypy, actionlint, biome and tsc" hack/idle.sh hack/lint
 check "patches with deliberate defects apply" defects
 check "the patch for operator-next applies" git apply --check tests/e2e/operator-next.patch
 check "nextest.toml agrees with the test table" nextest_config
+check "each soak case that a page cites has passed" table claims
 check "programs and tests share their libraries" same_features
 check "rustfmt" cargo fmt --all --check
 check "no import cycles within a crate" cycles
