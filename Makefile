@@ -26,7 +26,7 @@ demo-down: devcluster-down ## remove the cluster that demo started
 check: ## for each commit: formatting, lints, and the quick tests of what has changed; BASE=COMMIT compares with it
 	@BASE="$(BASE)" hack/check.sh
 
-test: ## before each push: test every part of the product, without root; 7 minutes on two cores once it is built
+test: ## before each push: test every part of the product, without root; 3 to 7 minutes on two cores once it is built
 	@hack/test.sh
 
 test-all: ## run all tests of CI, also those on Kubernetes, which use sudo; the same as DEPTH=full make test
