@@ -1,5 +1,6 @@
 //! The command-line arguments, with the texts of `--help`.
 
+mod accept_loss;
 mod amounts;
 mod backup;
 mod client;
@@ -37,6 +38,7 @@ use std::path::Path;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
+pub(crate) use self::accept_loss::AcceptLossArgs;
 pub(crate) use self::backup::{
     BackupArgs, BackupCommand, ChooseArgs, DeleteArgs, FileArgs, ListArgs, LocationArgs, OwnerArgs,
     RestoreArgs, RunArgs, VerifyArgs, WaitArgs,
@@ -193,6 +195,7 @@ Examples:
     Quota(Box<QuotaCommand>),
     Upgrade(UpgradeArgs),
     Restore(InPlaceArgs),
+    AcceptLoss(AcceptLossArgs),
     /// Recovers a RaftCluster from quorum loss. This can lose writes.
     ///
     /// The cluster continues from one member. The command shows the surviving members and the data that may be lost, and asks you to type

@@ -10,9 +10,10 @@ use raftery_proto::etcdserverpb::MoveLeaderRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Status;
 
-use crate::args::{ClusterCommand, KubeArgs};
+use crate::args::{ClusterArgs, ClusterCommand, DirectArgs, KubeArgs};
 use crate::cluster::findings::{answers_at, document, leader, members};
 use crate::cluster::screen::Screen;
+use crate::cluster::supervised::SupervisedCluster;
 use crate::node::within;
 use crate::progress::Progress;
 use crate::subject::Subject;
@@ -92,6 +93,17 @@ pub(crate) fn address_of(leader: &MemberRow) -> Result<&str> {
     answers_at(leader).with_context(|| {
         format!("cannot reach the leader {name}; add its client URL to --endpoint")
     })
+}
+
+/// Returns the RaftCluster or the members that a command line names.
+pub(crate) async fn find(target: &ClusterArgs, direct: &DirectArgs) -> Result<Rc<dyn Cluster>> {
+    let subject = Subject::of(target, direct);
+    if let Some(node) = subject.endpoints().await? {
+        return console::at_endpoints(&node, login::user(&direct.login)?, None);
+    }
+    let (node, user) = (direct.node(), login::user_unless_inherited(&direct.login)?);
+    let found = SupervisedCluster::find(subject.name, subject.kube, &node, user).await;
+    Ok(Rc::new(found.map_err(|it| subject.advise(it))?))
 }
 
 /// Sends a request that needs the role root to one member.

@@ -3,21 +3,19 @@
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
-use raftery_console::{Cluster, MemberRow, Monitor};
+use raftery_console::{MemberRow, Monitor};
 use raftery_proto::upgrade::upgrade_client::UpgradeClient;
 use raftery_proto::upgrade::{FinalizeRequest, Versions};
 
 use crate::args::UpgradeArgs;
 use crate::cluster::findings::leader;
-use crate::cluster::supervised::SupervisedCluster;
-use crate::direct::{address_of, call_as_root};
+use crate::direct::{address_of, call_as_root, find};
 use crate::output::say;
 use crate::progress::Progress;
-use crate::subject::Subject;
-use crate::{console, login, prompt};
+use crate::prompt;
 
 pub(crate) async fn run(args: &UpgradeArgs) -> Result<()> {
-    let cluster = find(args).await?;
+    let cluster = find(&args.fleet.target, &args.direct).await?;
     let monitor = Monitor::start(Rc::clone(&cluster));
     let monitor = Progress::waiting("Querying the members", monitor).await?;
     let overview = monitor.overview();
@@ -76,16 +74,6 @@ pub(crate) async fn run(args: &UpgradeArgs) -> Result<()> {
         "The trial has ended. {}",
         describe_versions(&raised)
     ))
-}
-
-async fn find(args: &UpgradeArgs) -> Result<Rc<dyn Cluster>> {
-    let (subject, direct) = (Subject::of(&args.fleet.target, &args.direct), &args.direct);
-    if let Some(node) = subject.endpoints().await? {
-        return console::at_endpoints(&node, login::user(&direct.login)?, None);
-    }
-    let (node, user) = (direct.node(), login::user_unless_inherited(&direct.login)?);
-    let found = SupervisedCluster::find(subject.name, subject.kube, &node, user).await;
-    Ok(Rc::new(found.map_err(|it| subject.advise(it))?))
 }
 
 fn describe_versions(versions: &Versions) -> String {

@@ -14,6 +14,7 @@
 //! MongoDB ──> Archive ──┘
 //! ```
 
+mod accept_loss;
 mod args;
 mod backup;
 mod cluster;
@@ -91,6 +92,7 @@ async fn run(command: Command) -> anyhow::Result<bool> {
         Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet).await?,
         Command::Restore(args) => cluster::restore::run(&args).await?,
         Command::Recover(args) => cluster::recover::run(&args).await?,
+        Command::AcceptLoss(args) => accept_loss::run(&args).await?,
         Command::Import(args) => import::run(args).await?,
         Command::Snapshot(SnapshotCommand::Save(args)) => snapshot::save::run(&args).await?,
         Command::Snapshot(SnapshotCommand::Status(args)) => snapshot::status::run(&args).await?,

@@ -95,6 +95,11 @@ impl Invocation {
         self.write(("upgrade", ""), Some("--finalize"), true, address)
     }
 
+    /// Returns the command that lets copied volumes vote without the absent members.
+    pub(crate) fn accept_loss_command(&self, addresses: &str) -> String {
+        self.write(("accept-loss", ""), None, true, addresses)
+    }
+
     /// Returns the command that changes only the size of a quota rule.
     pub(crate) fn resize_quota_command(&self, rule: &str, size: &str, address: &str) -> String {
         let arguments = format!("{} --size {size}", shell_quote(rule));

@@ -169,6 +169,12 @@ impl Monitor {
         self.0.sightings().versions().cloned()
     }
 
+    /// Returns the names and addresses of the members that `raftery accept-loss` concerns.
+    #[must_use]
+    pub fn members_with_a_loss_to_accept(&self) -> Vec<(String, String)> {
+        self.0.sightings().members_with_a_loss_to_accept()
+    }
+
     /// Queries the members repeatedly.
     pub async fn run(&self) -> Infallible {
         self.0.follow().await

@@ -7,6 +7,7 @@ mod data;
 mod histories;
 mod quotas;
 mod remedies;
+mod restores;
 mod states;
 mod symptoms;
 mod versions;
@@ -176,7 +177,8 @@ impl Sightings {
         let writes = self.writes();
         let mut findings = self.operators_findings(&writes);
         findings.extend(self.changed_peer_urls());
-        findings.extend(self.lost_quorum());
+        findings.extend(self.withheld_votes().or_else(|| self.lost_quorum()));
+        findings.extend(self.overwritten_writes());
         findings.extend(self.quarantines());
         findings.extend(self.unlisted_members());
         findings.extend(self.corruption());

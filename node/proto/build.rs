@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/imports.proto",
         "proto/insight.proto",
         "proto/quotas.proto",
+        "proto/recovery.proto",
         "proto/upgrade.proto",
         "proto/peer.proto",
         "proto/admin.proto",

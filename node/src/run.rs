@@ -318,7 +318,8 @@ fn start_member(
     tasks.others.push(tokio::spawn(report_load));
     (tasks.others).push(tokio::spawn(handle.clone().report_stale_peer_urls()));
     (tasks.others).push(tokio::spawn(handle.clone().respond_to_damage()));
-    (tasks.others).push(tokio::spawn(handle.clone().regain_lost_vote()));
+    (tasks.others).push(tokio::spawn(handle.clone().ask_for_log_reports()));
+    (tasks.others).push(tokio::spawn(handle.clone().follow_volume_status()));
     for (period, data) in [
         (config.corrupt_check_time, ComparedData::Newest),
         (config.compact_hash_check_time, ComparedData::Compacted),

@@ -17,7 +17,7 @@ use std::path::Path;
 use raftery_config::{ClusterStart, NodeConfig, Remedy, SET_ASIDE_FILE, shell_path};
 use raftery_fs::{Fs, RealFs, path_error};
 use raftery_replica::start::wal_dir;
-use raftery_replica::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE};
+use raftery_replica::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE, VOLUME_RECORD_FILE};
 use tracing::warn;
 
 use crate::import::Arrival;
@@ -27,13 +27,14 @@ use crate::marker::{RECORD_FILE, RETIRED_DIR};
 
 const UNFINISHED_DIR: &str = "set-aside.new";
 /// The files of one member, besides its log. Certificates and the reserved space serve the next member too.
-const OWN_NAMES: [&str; 13] = [
+const OWN_NAMES: [&str; 14] = [
     "store",
     RETIRED_DIR,
     RECORD_FILE,
     INCARNATION_FILE,
     BOOT_COUNT_FILE,
     FORCED_LINEAGE_FILE,
+    VOLUME_RECORD_FILE,
     "founding",
     "start-key",
     "peer-boots",

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 6] = [
     ("to operate", "member plan restart upgrade rotate-ca"),
     (
         "to undo and recover",
-        "history rewind restore recover backup snapshot",
+        "history rewind restore recover accept-loss backup snapshot",
     ),
     ("to migrate", "import move"),
 ];

@@ -121,7 +121,8 @@ impl Sightings {
     pub(super) fn best_survivor(&self) -> Option<&MemberResponse> {
         let survivors = self.survivors();
         let able = survivors.iter().filter(|it| may_vote(it)).count();
-        let is_lost = self.confirmed().is_none() && able <= self.voters().count() / 2;
+        let is_lost = self.confirmed().is_none()
+            && (able <= self.voters().count() / 2 || self.awaited_entry().is_some());
         with_newest_log(survivors).filter(|_| is_lost)
     }
 
@@ -190,11 +191,16 @@ impl Sightings {
     }
 
     /// Returns the sentences about a forced recovery, after a space. A learner continues if no voter is left.
-    fn last_resort(&self, condition: &str) -> String {
+    pub(super) fn last_resort(&self, condition: &str) -> String {
         let mut candidates = self.survivors();
         if candidates.is_empty() {
             candidates = self.members_that_respond();
         }
+        // A learner may be the only member that still has acknowledged writes.
+        candidates.extend(
+            self.awaited_entry()
+                .and_then(|(_, it)| self.view(it.holder)),
+        );
         let Some(best) = with_newest_log(candidates) else {
             return format!(
                 " Only if {condition}, follow \"Disaster recovery: lost quorum\" in the manual."

@@ -32,7 +32,7 @@ impl Sightings {
         own.is_rolled_back.then(|| {
             let text = format!(
                 "Its disk was restored from an older copy. It votes again once it has caught up, and all other voters \
-                 have responded to it with release 0.12.0 or later.{remedy}"
+                 have responded to it.{remedy}"
             );
             Finding::new(Level::Warning, "Rolled back", text).with_runbook(ROLLBACK_RUNBOOK)
         })

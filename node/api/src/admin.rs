@@ -139,8 +139,9 @@ impl Admin for AdminService {
     #[inline]
     async fn status(
         &self,
-        _request: Request<pb::StatusRequest>,
+        request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
+        self.handle.set_claim_uid(&request.get_ref().claim_uid);
         let mut response = status_response(&self.handle).await;
         response.tls = Some(certificates::status(&self.tls, &self.handle).await);
         Ok(Response::new(response))

@@ -18,6 +18,7 @@ mod lock;
 mod maintenance;
 pub(crate) mod quotas;
 mod range_stream;
+mod recovery;
 mod upgrade;
 mod watch;
 
@@ -43,6 +44,7 @@ use raftery_proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use raftery_proto::imports::import_server::ImportServer;
 use raftery_proto::insight::insight_server::InsightServer;
 use raftery_proto::quotas::quotas_server::QuotasServer;
+use raftery_proto::recovery::recovery_server::RecoveryServer;
 use raftery_proto::upgrade::upgrade_server::UpgradeServer;
 use raftery_proto::v3electionpb::election_server::ElectionServer;
 use raftery_proto::v3lockpb::lock_server::LockServer;
@@ -100,6 +102,7 @@ impl EtcdServices {
             .add_service(import)
             .add_service(insight)
             .add_service(quotas)
+            .add_service(RecoveryServer::new(recovery::RecoveryService))
             .add_service(UpgradeServer::new(upgrade::UpgradeService))
             .add_service(locks)
             .add_service(elections)

@@ -8,7 +8,7 @@ use self::Right::{AnyName, Anyone, Backup, Content, LatestRoot, Nothing, Root};
 use self::ServedBy::{AnyMember, Voter};
 use self::Service::{
     Auth, Cluster, Election, Health, Import, Insight, Kv, Lease, Lock, Maintenance, Quotas,
-    Upgrade, Watch,
+    Recovery, Upgrade, Watch,
 };
 
 /// Size limit for requests of the Lease service, which contain only numbers.
@@ -39,6 +39,7 @@ pub(crate) enum Service {
     Import,
     Insight,
     Quotas,
+    Recovery,
     Upgrade,
     Health,
 }
@@ -150,6 +151,7 @@ pub(crate) static METHODS: [Method; 69] = [
     row(Quotas,      "/raftery.quotas.v1.Quotas/List",            Unary,        AnyMember, Content,    &[]),
     row(Quotas,      "/raftery.quotas.v1.Quotas/Set",             Unary,        Voter,     Root,       &[]),
     row(Quotas,      "/raftery.quotas.v1.Quotas/Delete",          Unary,        Voter,     Root,       &[]),
+    row(Recovery,    "/raftery.recovery.v1.Recovery/AcceptLoss",  Unary,        AnyMember, Root,       &[]),
     row(Upgrade,     "/raftery.upgrade.v1.Upgrade/Finalize",      Unary,        Voter,     LatestRoot, &[]),
     row(Health,      "/grpc.health.v1.Health/Check",              Unary,        AnyMember, Nothing,    &[]),
     row(Health,      "/grpc.health.v1.Health/List",               Unary,        AnyMember, Nothing,    &[]),
@@ -223,7 +225,7 @@ impl Method {
             Insight => self.right != Content,
             Maintenance => self.right != Root,
             Cluster | Auth => matches!(self.name(), "MemberList" | "Authenticate"),
-            Kv | Watch | Lease | Lock | Election | Import | Quotas | Upgrade => false,
+            Kv | Watch | Lease | Lock | Election | Import | Quotas | Recovery | Upgrade => false,
         }
     }
 

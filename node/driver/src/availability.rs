@@ -117,6 +117,11 @@ impl Pace {
         self.confirmed = Some((highest, self.clock));
     }
 
+    /// Returns the highest index that a leader has confirmed.
+    pub(crate) fn confirmed(&self) -> Option<LogIndex> {
+        self.confirmed.map(|(index, _)| index)
+    }
+
     /// The work on a large entry goes on. It holds up all members alike.
     pub(crate) fn on_apply_progress(&mut self) {
         self.target = self.target.map(|(index, _)| (index, self.clock));

@@ -19,7 +19,7 @@ use raftery_raft::{LogId, LogIndex, MemberId, MessageBody, Raft};
 use raftery_state::{LEADERSHIPS_MAX, Leadership};
 
 /// A position in the log of a message's sender: the entry before those of an append, or else the last committed one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stamp {
     /// The entry.
     pub at: LogId,
@@ -27,14 +27,14 @@ pub struct Stamp {
     pub mark: Option<Leadership>,
 }
 
-/// The proof that a member has committed other entries than its leader.
+/// The proof that a member has committed other entries than its leader, or than it had before a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Divergence {
-    /// The leader.
+    /// The leader, or this member itself.
     pub leader: MemberId,
     /// The last entry that this member had committed.
     pub own: LogId,
-    /// An entry that the leader had committed, and that can't belong to the same history.
+    /// An entry that `leader` had committed, and that can't belong to the same history.
     pub theirs: LogId,
 }
 
@@ -296,7 +296,7 @@ impl Marks {
         }
     }
 
-    fn stamp_at(&self, at: LogId) -> Stamp {
+    pub(crate) fn stamp_at(&self, at: LogId) -> Stamp {
         let mark = self.up_to(at.index).last().copied();
         Stamp { at, mark }
     }

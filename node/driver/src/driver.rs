@@ -9,6 +9,7 @@ mod pace;
 mod peers;
 mod proposals;
 mod ready;
+mod restores;
 mod shortcuts;
 mod step;
 mod storage;
@@ -24,6 +25,7 @@ use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Se
 use self::disk_space::DiskSpace;
 use self::history::Trust;
 use self::ready::{Awaiting, Pending, Work};
+use self::restores::Restores;
 use crate::admission::{Pauses, Stragglers};
 use crate::availability::{Availability, Shedding};
 use crate::behaviour::BehaviourTracker;
@@ -96,6 +98,7 @@ pub struct Driver<C: Clients> {
     damaged_peers: BTreeSet<MemberId>,
     claims: PeerClaims,
     trust: Trust,
+    restores: Restores,
     adoption: adoption::Adoption,
     /// When this leader last tried to transfer leadership because its disk is full.
     transfer_tried_at: Instant,
@@ -146,6 +149,7 @@ impl<C: Clients> Driver<C> {
         let behaviour = BehaviourTracker::new(&started, ceiling, config.adaptive_timers);
         let clock = LeaseClock::new(now, applied, lease_clock_ms, config.election_timeout);
         let timeout = config.election_timeout;
+        let restores = Restores::new(now, (!started.repairing).then(|| raft.last_id()));
         Self {
             raft,
             work: Work::new(
@@ -157,10 +161,8 @@ impl<C: Clients> Driver<C> {
             space: DiskSpace::default(),
             damaged_peers: BTreeSet::new(),
             claims: PeerClaims::default(),
-            trust: Trust::new(
-                first_renewal,
-                (!started.repairing).then_some(started.last_index),
-            ),
+            trust: Trust::new(first_renewal),
+            restores,
             adoption: adoption::Adoption::default(),
             transfer_tried_at: Instant::default(),
             streams: CommandStreams::default(),
@@ -199,7 +201,7 @@ impl<C: Clients> Driver<C> {
 
     /// Lets Raft's timers expire. Call this in each turn, before the inputs of peers.
     pub fn tick(&mut self, now: Instant) {
-        self.continue_inquiry(now);
+        self.update_vote_floor(now);
         let is_leader = self.raft.last_id_if_leader().is_some();
         if self.stall.may_tick(now, is_leader) {
             self.raft.tick(now);
@@ -220,8 +222,8 @@ impl<C: Clients> Driver<C> {
     /// Decides what follows from the inputs of this turn.
     pub fn end_turn(&mut self, now: Instant, facts: Facts) {
         self.work.now = now;
-        self.continue_inquiry(now);
         self.update_marks(now);
+        self.update_restores(now);
         self.work.behaviour.continue_hand_over(now, &mut self.raft);
         self.sweep(now);
         self.propose_due_renewals(now);

@@ -9,6 +9,7 @@ use crate::availability::{Availability, Shedding};
 use crate::clients::{Clients, WriteError};
 use crate::divergence::Divergence;
 use crate::link::Outgoing;
+use crate::volume_status::VolumeStatus;
 
 /// Work for the host, which executes effects in their order.
 #[derive(Debug)]
@@ -45,6 +46,8 @@ pub enum Effect<C: Clients> {
     Observed(Observed),
     /// Store this proof, and pass it as `Input::Quarantine` after each later start in the same lineage.
     Quarantine(Divergence),
+    /// The work and the findings about restored volumes have changed.
+    Volume(Box<VolumeStatus>),
 }
 
 /// A committed entry, with the client that waits for it if this member has one.

@@ -16,15 +16,20 @@ use crate::clients::{Clients, Proposal};
 use crate::divergence::{Divergence, Stamp};
 use crate::link::Refusal;
 use crate::reports::{FollowerReport, Note};
+use crate::volume_status::OwnStatement;
 
 /// An input for [`Driver::step`](crate::Driver::step).
 #[derive(Debug)]
 pub enum Input<C: Clients> {
-    // From the host, before the first turn. `Input::at_start` returns these in their order.
+    // From the host, before the first turn. `Input::at_start` returns those that every host needs.
     /// The leaderships in the applied state.
     Leaderships(Vec<Leadership>),
     /// An earlier process has stored this proof of a diverged history.
     Quarantine(Divergence),
+    /// An earlier process has stored this [`VolumeStatus::evidence`](crate::VolumeStatus::evidence).
+    StoredEvidence(BTreeMap<MemberId, Stamp>),
+    /// The volume is not the one on which this member was last current. The host may also find that out later.
+    Copied,
     /// This start isn't the member's first.
     Restarted,
 
@@ -47,6 +52,8 @@ pub enum Input<C: Clients> {
     TransferLeader(MemberId),
     /// Transfers leadership to a person's choice, which keeps it although other members are nearer.
     ChooseLeader(MemberId),
+    /// A person accepts the loss of the writes that a copy may lack, and of those that the cluster has overwritten.
+    AcceptLoss,
     /// The load of this member's clients in the last second.
     ClientLoad(u64),
 
@@ -92,8 +99,11 @@ pub enum Input<C: Clients> {
     DataArriving,
     /// A large message of the peer is arriving.
     Receiving(MemberId),
-    /// The peer has proven that an earlier process of this member had this [`held_index`](crate::Driver::held_index).
-    Witnessed(MemberId, LogIndex),
+    /// The peer has answered a ping with its [`held`](crate::Driver::held) entry; `None` if it is quarantined.
+    PeerHolds(MemberId, Option<Stamp>),
+    /// A member, which this one may not know, has returned a statement in a handshake or in the answer to one. May return
+    /// [`Response::Witness`].
+    Witnessed(MemberId, OwnStatement),
     /// The peer claims that this member's disk was rolled back. The host has checked the proof of a later start.
     RollbackClaimed(MemberId, DiskRollback),
     /// The peer claims that this member was removed. May return [`Response::Removed`].
@@ -164,6 +174,8 @@ pub enum Response {
         /// The stamp of the last committed entry. Learners and quarantined members have none.
         committed: Option<Stamp>,
     },
+    /// The statement proves a restore, so the host may ask its sender for reports at the address that it has named.
+    Witness,
     /// Enough peers confirm that this member was removed. The process should exit.
     Removed,
     /// Raft has refused a message.
@@ -200,11 +212,11 @@ macro_rules! input_kinds {
 }
 
 input_kinds! {
-    Leaderships Quarantine Restarted Tick
-    Propose Read Renew ChangeMembers RaiseClusterVersion TransferLeader ChooseLeader ClientLoad
+    Leaderships Quarantine StoredEvidence Copied Restarted Tick
+    Propose Read Renew ChangeMembers RaiseClusterVersion TransferLeader ChooseLeader AcceptLoss ClientLoad
     Message Stamped Snapshot Forwarded LateRenewals Refused RenewedBy Report Note
     StreamOpened PeerCommitted Connected Disconnected ConnectionRefused PingAnswered PeerSpace DataArriving Receiving
-    PeerDamage Witnessed RollbackClaimed RemovalClaimed
+    PeerDamage PeerHolds Witnessed RollbackClaimed RemovalClaimed
     Durable Stored OldEntries SnapshotSent SpaceChanged FreeSpace
     Applied Renewed ApplyProgress Installed MembersChanged SettingsChanged ScoresChanged
     StageSealed StageAdopted

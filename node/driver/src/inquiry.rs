@@ -1,7 +1,7 @@
 //! What a member asks its peers after a restart, before it takes part in an election.
 //!
-//! The member can't tell by itself whether its volume was restored from a snapshot. If most voters were, they could
-//! elect a leader that lacks acknowledged writes. Two kinds of peers know better:
+//! A block device that was restored in place looks like one after a power failure. If most voters were restored, they
+//! could elect a leader that lacks acknowledged writes. Two kinds of peers know better:
 //!
 //! - A peer that kept running remembers the last committed entry that this member had stored. If the log ends before
 //!   it, the disk has gone back. Otherwise the peer vouches for it.
@@ -21,6 +21,11 @@ const WAIT_TIMEOUTS: u32 = 5;
 /// but no longer than this.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// Returns the time in which running peers connect to a member that has started.
+pub(crate) fn wait_for_peers(election_timeout: Duration) -> Duration {
+    (election_timeout * WAIT_TIMEOUTS).min(WAIT_MAX)
+}
+
 #[derive(Debug)]
 pub(crate) struct Inquiry {
     /// `None` once the member has stopped waiting.
@@ -33,7 +38,7 @@ pub(crate) struct Inquiry {
 impl Inquiry {
     pub(crate) fn new(now: Instant, me: MemberId, election_timeout: Duration) -> Self {
         Self {
-            waits_until: Some(now + (election_timeout * WAIT_TIMEOUTS).min(WAIT_MAX)),
+            waits_until: Some(now + wait_for_peers(election_timeout)),
             answered: [me].into(),
             commits: BTreeMap::new(),
         }

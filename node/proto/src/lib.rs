@@ -5,6 +5,7 @@
 //! - [`imports`]: for data that enters a new cluster (port 2379).
 //! - [`insight`]: for the console (port 2379).
 //! - [`quotas`]: for quotas by prefix (port 2379).
+//! - [`recovery`]: for decisions after volumes were restored (port 2379).
 //! - [`upgrade`]: for the trial period after an upgrade (port 2379).
 //! - [`peer`]: between members (port 2380).
 //! - [`admin`]: for the operator (port 2382).
@@ -59,6 +60,7 @@ pub use self::raftery::admin::v1 as admin;
 pub use self::raftery::imports::v1 as imports;
 pub use self::raftery::insight::v1 as insight;
 pub use self::raftery::quotas::v1 as quotas;
+pub use self::raftery::recovery::v1 as recovery;
 pub use self::raftery::upgrade::v1 as upgrade;
 
 /// The generated code finds other packages only from the depth of its package.
@@ -70,6 +72,12 @@ mod raftery {
         }
     }
 
+    pub mod recovery {
+        /// Decisions after volumes were restored.
+        pub mod v1 {
+            tonic::include_proto!("raftery.recovery.v1");
+        }
+    }
     pub mod upgrade {
         /// The cluster version, and the trial period after an upgrade.
         pub mod v1 {

@@ -14,3 +14,4 @@ pub mod salvage;
 pub(crate) mod state_lock;
 pub(crate) mod trial;
 pub mod volume;
+pub(crate) mod volume_record;

@@ -42,6 +42,7 @@ pub use raftery_driver::{Divergence, availability};
 
 pub use self::data::boots::BOOT_COUNT_FILE;
 pub use self::data::new_lineage::note_forced_lineage;
+pub use self::data::volume_record::VOLUME_RECORD_FILE;
 pub use self::data::{identity, moved, recovery, reserve, salvage, volume};
 pub use self::limits::{accounts, answers, caller, log_limit, memory, pool};
 pub use self::metrics::steps;

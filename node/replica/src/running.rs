@@ -13,6 +13,7 @@ use tonic::transport::Channel;
 use crate::clock;
 use crate::data::identity::LocalMember;
 use crate::data::state_lock::{self, State, StateLock};
+use crate::data::volume_record::VolumeRecord;
 use crate::error::RequestError;
 use crate::limits::answers::AnswerBudget;
 use crate::limits::quota::QuotaSettings;
@@ -70,6 +71,8 @@ pub struct RunningMember {
     /// The highest cluster version of each connected peer.
     pub(crate) peer_versions: Arc<PeerVersions>,
     pub(crate) connector: PeerConnector,
+    /// A task writes each change to the data directory.
+    pub(crate) volume_record: watch::Sender<VolumeRecord>,
 }
 
 impl RunningMember {

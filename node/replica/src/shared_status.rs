@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use raftery_driver::Divergence;
 use raftery_driver::availability::{Availability, Shedding};
+use raftery_driver::{Divergence, Stamp, VolumeStatus};
 use raftery_raft::{LogIndex, MemberId};
 use raftery_state::auth::Auth;
 use raftery_state::{Alarms, Members};
@@ -38,8 +38,11 @@ pub struct SharedStatus {
     term: AtomicU64,
     /// The index of the last log entry.
     last_index: AtomicU64,
-    /// See [`raftery_driver::Driver::held_index`].
-    held_index: AtomicU64,
+    /// See [`raftery_driver::Driver::held`].
+    held: Mutex<Stamp>,
+    /// The index of the committed membership.
+    membership_index: AtomicU64,
+    pub(crate) volume_status: watch::Sender<VolumeStatus>,
     divergence: OnceLock<Divergence>,
     lease_clock_ms: AtomicU64,
     /// Whether this member's disk is full.

@@ -9,7 +9,9 @@ use raftery_config::{ClusterStart, NodeConfig, ShedClients};
 use raftery_driver::{Driver, DriverConfig, DriverParts, Input, request_timeout};
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
-use raftery_raft::{HardState, LogIndex, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status};
+use raftery_raft::{
+    HardState, LogIndex, MemberId, PROMISE_MAX, Raft, RaftConfig, RecoveredState, Status,
+};
 use raftery_state::{ClusterVersion, Leadership, LogRetention, StateError};
 use raftery_store::StoreOptions;
 use raftery_wal::{EvictedEntries, LogReader, Wal, WalEvent, WalWriter};
@@ -36,6 +38,7 @@ use crate::data::state_lock::{State, StateLock};
 use crate::data::trial::OwnTrial;
 use crate::data::volume;
 pub use crate::data::volume::wal_dir;
+use crate::data::volume_record::{VolumeRecord, birth_time};
 use crate::error::{StartError, UnusableLog};
 use crate::events::EventSender;
 use crate::limits::answers::AnswerBudget;
@@ -47,6 +50,7 @@ use crate::metrics::Metrics;
 use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
 use crate::prefix_gate::PrefixGate;
+use crate::requests::DriverInput;
 use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::{ProposalMetrics, Proposer};
 use crate::running::RunningMember;
@@ -59,8 +63,9 @@ use crate::tasks::driver::{
 use crate::tasks::export;
 use crate::tasks::export::ExportHandle;
 use crate::tasks::maintenance::StoreMaintenance;
+use crate::transport::codec::decode_stamp;
 use crate::transport::peer_versions::PeerVersions;
-use crate::transport::{Links, refused_snapshots};
+use crate::transport::{Links, Witness, refused_snapshots};
 use crate::transport::{
     PeerConnector, PeerGate, PeerStreams, SnapshotReceiveLock, SnapshotReceivers, SnapshotSender,
     Transport,
@@ -250,6 +255,11 @@ pub fn start_within(
     let state = Arc::new(StateLock::new(state));
     let peer_versions = Arc::new(PeerVersions::default());
     let boots = Arc::new(PeerBoots::open(RealFs, &config.data_dir)?);
+    let record = VolumeRecord::read(&RealFs, &config.data_dir, me.lineage)?;
+    let volume_inputs = volume_inputs(config, &record);
+    let (volume_record, record_changes) = watch::channel(record);
+    let store_record = VolumeRecord::store_changes(record_changes, config.data_dir.clone());
+    let witness = Arc::new(Witness::new(volume_record.clone()));
     let (committed, committed_in) = mpsc::unbounded_channel();
     let (applied_out, applied_in) = watch::channel(applied.index);
     let watched_in = applied_in.clone();
@@ -279,10 +289,9 @@ pub fn start_within(
         Arc::clone(&links),
         Arc::clone(&shared),
         Arc::clone(&peer_versions),
-        Arc::clone(&boots),
+        (Arc::clone(&boots), Arc::clone(&witness)),
         connector.clone().measured_as(links.step.clone()),
     );
-    let witness = Arc::clone(&transport.witness);
     let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
         let events: EventSender<WalEvent> = EventSender::new(&driver_handle.inputs);
         move |event| {
@@ -347,7 +356,7 @@ pub fn start_within(
     if me.boot.number == 1 {
         driver.on_first_start();
     }
-    for input in Input::at_start(leaderships, divergence, me.boot.number > 1) {
+    for input in Input::at_start(leaderships, divergence, me.boot.number > 1).chain(volume_inputs) {
         driver.step(clock::now(), input);
     }
     let driver = DriverTask::new(driver, inbox, outputs);
@@ -431,6 +440,7 @@ pub fn start_within(
         fan_out: std::sync::Mutex::default(),
         peer_versions,
         connector: connector.clone(),
+        volume_record,
     });
     let publish = background::publish_until_open(Arc::clone(&running), config.clone());
     let leader_work = background::run_leader_work(Arc::clone(&running));
@@ -444,7 +454,7 @@ pub fn start_within(
     let others = export_task
         .into_iter()
         .chain([tokio::spawn(compaction), tokio::spawn(clean_up)])
-        .chain([tokio::spawn(measure)])
+        .chain([tokio::spawn(measure), tokio::spawn(store_record)])
         .chain([tokio::spawn(leader_work), tokio::spawn(space_reports)])
         .chain([tokio::spawn(leader), tokio::spawn(watch_task)])
         .chain([tokio::spawn(revoke_leases), tokio::spawn(memory_limits)])
@@ -459,6 +469,20 @@ pub fn start_within(
             others,
         },
     ))
+}
+
+/// Returns what the driver must know about the volume before its first turn.
+fn volume_inputs(config: &NodeConfig, record: &VolumeRecord) -> Vec<DriverInput> {
+    let evidence = (record.evidence.iter())
+        .filter_map(|(holder, stamp)| Some((MemberId(*holder), decode_stamp(*stamp)?)));
+    let mut inputs = vec![Input::StoredEvidence(evidence.collect())];
+    if record.is_of_other_files(birth_time(&config.data_dir)) {
+        info!(
+            "the data directory is a copy: this member votes once it knows that no newer data is absent"
+        );
+        inputs.push(Input::Copied);
+    }
+    inputs
 }
 
 /// A member whose log and state are open.

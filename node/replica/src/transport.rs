@@ -126,7 +126,7 @@ impl Transport {
         links: Arc<Links>,
         shared: Arc<SharedStatus>,
         peer_versions: Arc<PeerVersions>,
-        boots: Arc<PeerBoots>,
+        (boots, witness): (Arc<PeerBoots>, Arc<Witness>),
         connector: PeerConnector,
     ) -> Self {
         Self {
@@ -136,7 +136,7 @@ impl Transport {
             events,
             links,
             boots,
-            witness: Arc::default(),
+            witness,
             connector,
             peers: BTreeMap::new(),
             unknown_senders: VecDeque::new(),

@@ -98,7 +98,15 @@ impl ClusterView<'_> {
             }
         }
         let first = waits.into_iter().find_map(|wait| wait.advice);
-        let advice = if self.has_too_few_eligible_voters() {
+        let withheld =
+            (self.identities()).find_map(|(at, own)| Some((at, own.withheld_vote.as_ref()?)));
+        let advice = if let Some((ordinal, why)) = withheld {
+            let name = self.spec.pod_name(ordinal);
+            format!(
+                "Do not delete any volume. {name} reports: {why}. {}",
+                first.unwrap_or_default()
+            )
+        } else if self.has_too_few_eligible_voters() {
             format!(
                 "Do not delete any volume. Too few members may vote, so no leader can be elected. {}",
                 first.unwrap_or_default()

@@ -292,6 +292,8 @@ pub struct Identity {
     pub removed: BTreeSet<MemberId>,
     /// The disk was reset to an earlier state, so the member may have forgotten its votes.
     pub rolled_back: bool,
+    /// Why it prevents an election after volumes were restored, and what a person can do.
+    pub withheld_vote: Option<String>,
     /// The proof that its history has diverged from the leader's. It then takes no part in Raft.
     pub quarantined: Option<String>,
     /// The replicated scoring settings.

@@ -37,7 +37,10 @@ impl<'a> ClusterView<'a> {
                 .filter(|placed| !placed.member.is_learner)
         };
         let expected = voters().filter(|voter| self.may_vote_soon(*voter, waited));
-        if expected.count() > voters().count() / 2 && waited < START_TIMEOUT {
+        let is_withheld = self
+            .identities()
+            .any(|(_, own)| own.withheld_vote.is_some());
+        if expected.count() > voters().count() / 2 && waited < START_TIMEOUT && !is_withheld {
             return None;
         }
         let mut silent: Vec<u32> = voters().map(|voter| voter.ordinal).collect();

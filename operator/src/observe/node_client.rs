@@ -91,12 +91,17 @@ impl NodeClient {
         Self::new(desired, &peer)
     }
 
-    pub(super) async fn status(&self, pod: &Pod) -> Result<admin::StatusResponse, NoStatus> {
+    /// `claim_uid` tells the member whether its PVC is still the same.
+    pub(super) async fn status(
+        &self,
+        pod: &Pod,
+        claim_uid: &str,
+    ) -> Result<admin::StatusResponse, NoStatus> {
         let name = pod.name_any();
         let was_connected = lock(&self.connections).contains_key(&name);
-        let mut answer = self.ask_for_status(pod).await;
+        let mut answer = self.ask_for_status(pod, claim_uid).await;
         if was_connected && answer.as_ref().is_err_and(may_be_refusal) {
-            answer = self.ask_for_status(pod).await;
+            answer = self.ask_for_status(pod, claim_uid).await;
         }
         match answer {
             Ok(answer) => Ok(answer),
@@ -130,11 +135,19 @@ impl NodeClient {
         result
     }
 
-    async fn ask_for_status(&self, pod: &Pod) -> Result<admin::StatusResponse, Status> {
+    async fn ask_for_status(
+        &self,
+        pod: &Pod,
+        claim_uid: &str,
+    ) -> Result<admin::StatusResponse, Status> {
         let seen = observed_pod(pod);
         let limit = self.status_timeout(&pod.name_any(), &seen);
         let asked = self.call(pod, limit, |mut node| async move {
-            let answer = node.status(admin::StatusRequest {}).await?.into_inner();
+            let claim_uid = claim_uid.to_owned();
+            let answer = node
+                .status(admin::StatusRequest { claim_uid })
+                .await?
+                .into_inner();
             // Kubernetes reuses IP addresses.
             if pod.metadata.name.as_ref() != Some(&answer.name) {
                 return Err(Status::unavailable("another node has this address"));
@@ -260,7 +273,7 @@ mod tests {
         let pod = json!({"metadata": {"name": "demo-0"}, "status": {"podIP": ip}});
         let client = NodeClient::new(&demo(), ca).unwrap();
         client
-            .status(&serde_json::from_value(pod).unwrap())
+            .status(&serde_json::from_value(pod).unwrap(), "")
             .await
             .unwrap_err()
     }

@@ -15,6 +15,8 @@ const IMPORT_VERSION: u32 = 3;
 const USERS_VERSION: u32 = 4;
 /// The status repeats the proof of a quarantine several times, so a longer one is cut.
 const PROOF_BYTES_MAX: usize = 256;
+/// The same for the reason of a withheld vote, which ends with a command.
+const REASON_BYTES_MAX: usize = 1024;
 
 /// Converts a node's answer. Returns `None` for an invalid answer, which counts as no answer.
 ///
@@ -80,6 +82,10 @@ pub(super) fn from_wire(
         is_joint: answer.joint,
         members_may_be_stale: answer.members_may_be_stale,
         rolled_back: !answer.rolled_back.is_empty(),
+        withheld_vote: (!answer.withheld_vote.is_empty()).then(|| {
+            let why = &answer.withheld_vote;
+            why[..why.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
+        }),
         quarantined: (!answer.quarantined.is_empty()).then(|| {
             let proof = &answer.quarantined;
             proof[..proof.floor_char_boundary(PROOF_BYTES_MAX)].to_owned()

@@ -283,7 +283,9 @@ impl Snapshot {
         };
         let mut pod = observed_pod(object);
         let mut details = Details::default();
-        match self.credentials.node_client.status(object).await {
+        let claim_uid = claim.and_then(|it| it.metadata.uid.as_deref());
+        let node = &self.credentials.node_client;
+        match node.status(object, claim_uid.unwrap_or_default()).await {
             Ok(mut answer) => {
                 details.tls = answer.tls.take();
                 details.is_export_denied = answer.ledger.iter().any(report::is_export_denied);

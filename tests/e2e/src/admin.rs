@@ -47,7 +47,7 @@ impl Admin {
 
     /// Reads the node's status.
     pub async fn status(&self) -> Result<StatusResponse> {
-        let request = limited(StatusRequest {}, STATUS_TIMEOUT);
+        let request = limited(StatusRequest::default(), STATUS_TIMEOUT);
         Ok(self.client().status(request).await?.into_inner())
     }
 

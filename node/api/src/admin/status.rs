@@ -67,7 +67,8 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.removed_ids = membership.removed.iter().map(|id| id.0).collect();
     response.cluster_config = Some(handle.scoring().await.into());
     response.rolled_back = raft.rolled_back.map(describe_rollback).unwrap_or_default();
-    response.quarantined = quarantine::describe(handle.divergence());
+    response.quarantined = quarantine::describe(handle.divergence(), raft.id);
+    response.withheld_vote = handle.withheld_vote().unwrap_or_default();
     response.repairing = raft.repairing;
     response.db_bytes = handle.db_bytes();
     response.quota_bytes = handle.quota_bytes();
@@ -158,7 +159,7 @@ fn moved_response(
         removed_ids: membership.removed.iter().map(|id| id.0).collect(),
         cluster_config: Some(cluster.settings.scoring.into()),
         rolled_back: rollback.map(describe_rollback).unwrap_or_default(),
-        quarantined: quarantine::describe(moved.divergence),
+        quarantined: quarantine::describe(moved.divergence, moved.identity.member_id),
         repairing: moved.is_repairing,
         cluster_version: cluster.settings.cluster_version.0,
         cluster_version_max: supported.unwrap_or(ClusterVersion::HIGHEST.0),

@@ -84,7 +84,7 @@ pub(super) fn subject(method: &Method, message: &Bytes) -> Option<String> {
             "cluster version {}",
             decode::<upgrade::FinalizeRequest>(message)?.version
         ),
-        "AuthEnable" | "AuthDisable" | "Defragment" | "Snapshot" => String::new(),
+        "AcceptLoss" | "AuthEnable" | "AuthDisable" | "Defragment" | "Snapshot" => String::new(),
         _ => return None,
     })
 }

@@ -131,6 +131,15 @@ impl Maintenance for MaintenanceService {
                 response.errors.push(error.to_owned());
             }
         }
+        let volume = self.handle.volume_status();
+        if volume.missing.is_some() {
+            let error = "raftery: acknowledged writes are missing, because volumes were restored";
+            response.errors.push(error.to_owned());
+        } else if volume.is_waiting_copy {
+            let error =
+                "raftery: this member waits for absent members, because its volume is a copy";
+            response.errors.push(error.to_owned());
+        }
         if response.leader == 0 {
             response.errors.push("etcdserver: no leader".to_owned());
         }

@@ -66,6 +66,7 @@ fn read_raft(page: &Metrics, handle: &Handle) {
     let is_caught_up = raft.is_some() && handle.availability() == Availability::Serving;
     page.set("raftery_caught_up", "1 if this member has caught up with its cluster and keeps up, else 0", is_caught_up);
     page.set("raftery_member_quarantined", "1 if this member's history has diverged from the cluster's, so that it serves no keys", handle.divergence().is_some());
+    page.set("raftery_member_missing_writes", "1 if this member can prove that acknowledged writes are missing, because volumes were restored", handle.volume_status().missing.is_some());
     page.set("raftery_member_rolled_back", "1 while this member cannot vote, because its data was restored from an older copy", raft.is_some_and(|raft| raft.rolled_back.is_some()));
     let alarms = handle.alarms().affecting(MemberId(handle.header().member_id));
     for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt] {

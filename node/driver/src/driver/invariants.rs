@@ -31,10 +31,6 @@ impl<C: Clients> Driver<C> {
             "the bytes of forwarded commands are miscounted"
         );
         if self.trust.divergence.is_some() {
-            assert!(
-                self.trust.inquiry.is_none(),
-                "a quarantined member asks whether it may vote"
-            );
             assert!(work.leader.is_none(), "a quarantined member has a leader");
         }
     }

@@ -53,9 +53,7 @@ impl<C: Clients> Driver<C> {
     /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
     pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
         self.claims.on_accepted(peer);
-        if let Some(inquiry) = &mut self.trust.inquiry {
-            inquiry.on_connected(peer);
-        }
+        self.restores.on_connected(peer);
         self.stragglers.on_interrupted(peer);
         if let Some(end) = leader_log_end {
             self.work.entries.on_connected(peer, end);
@@ -69,9 +67,7 @@ impl<C: Clients> Driver<C> {
     /// Called when the data stream to `peer` has broken, before the next one is opened.
     pub fn on_disconnected(&mut self, now: Instant, peer: MemberId) {
         self.claims.on_disconnected(peer);
-        if let Some(inquiry) = &mut self.trust.inquiry {
-            inquiry.on_disconnected(peer);
-        }
+        self.restores.on_disconnected(peer);
         self.work.entries.on_disconnected(peer);
         if self.work.leader == Some(peer) {
             self.work.admission.forget_until(now);
@@ -171,7 +167,7 @@ impl<C: Clients> Driver<C> {
             DiskRollback::LogEndsEarly { term, .. } => {
                 self.claims.on_rolled_back(by, term, evidence);
             }
-            _ if !self.trust.heeds(by) => {}
+            _ if !self.restores.heeds(by) => {}
             DiskRollback::BootCounterWentBack
             | DiskRollback::LostCommitted { .. }
             | DiskRollback::KnownBeforeStart => {

@@ -88,7 +88,7 @@ pub(super) struct Work<C: Clients> {
     pub(super) has_apply_backlog: bool,
     pub(super) is_learner: bool,
     pub(super) is_removed: bool,
-    is_rolled_back: bool,
+    pub(super) is_rolled_back: bool,
     pub(super) takes_shortcuts: bool,
     /// Whether the cluster version also allows those for followers.
     pub(super) trusts_followers: bool,

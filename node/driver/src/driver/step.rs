@@ -13,6 +13,8 @@ impl<C: Clients> Driver<C> {
         match input {
             Input::Leaderships(leaderships) => self.set_leaderships(&leaderships),
             Input::Quarantine(divergence) => self.quarantine(now, divergence),
+            Input::StoredEvidence(evidence) => self.restores.on_stored_evidence(evidence),
+            Input::Copied => self.restores.on_copied(),
             Input::Restarted => self.on_restarted(),
             Input::Tick => self.tick(now),
 
@@ -32,6 +34,7 @@ impl<C: Clients> Driver<C> {
             Input::ChooseLeader(to) => {
                 refusal = (self.choose_leader(now, to).err()).map(Response::TransferRefused);
             }
+            Input::AcceptLoss => self.restores.accept_loss(),
             Input::ClientLoad(load) => self.on_client_load(load),
 
             Input::Message(message) => {
@@ -68,7 +71,8 @@ impl<C: Clients> Driver<C> {
             Input::PeerDamage(peer, false) => _ = self.damaged_peers.remove(&peer),
             Input::DataArriving => self.on_data_arriving(now),
             Input::Receiving(from) => self.on_receiving(from),
-            Input::Witnessed(by, held) => self.on_witnessed(now, by, held),
+            Input::PeerHolds(peer, held) => self.on_peer_holds(peer, held),
+            Input::Witnessed(by, statement) => return self.on_witnessed(now, by, statement),
             Input::RollbackClaimed(by, evidence) => self.on_rollback_claimed(now, by, evidence),
             Input::RemovalClaimed(by) => {
                 if self.on_removal_claimed(now, by) {

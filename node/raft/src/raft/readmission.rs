@@ -2,10 +2,9 @@
 //! members report about their logs.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::Raft;
-use crate::{Instant, LogId, MemberId, MessageBody, Payload, Term};
+use crate::{Instant, LogId, MemberId, Payload, TERM_INCREASE_MAX, Term};
 
 impl Raft {
     /// Returns true from the evidence of a rollback until the log has everything that it may have lost.
@@ -34,26 +33,25 @@ impl Raft {
         voters
     }
 
+    /// Returns true if the membership is joint, or if the log has a change that is not known to be committed.
+    #[must_use]
+    pub fn is_changing_members(&self) -> bool {
+        let mut pending = self.log.range(self.log.commit(), self.log.last_index());
+        self.membership.is_joint() || pending.any(|it| matches!(it.payload, Payload::ConfChange(_)))
+    }
+
     /// Returns true if this member asks its followers for promises when it leads.
     #[must_use]
     pub fn uses_lease_reads(&self) -> bool {
         self.config.lease_reads
     }
 
-    /// Enters a term after `last`, and tells all members that the terms up to `last` are over.
+    /// Leaves the terms up to `last`. Like a message, this raises the term by at most [`TERM_INCREASE_MAX`].
     pub fn end_terms(&mut self, now: Instant, last: Term) {
         self.advance_clock(now);
-        if self.term <= last {
-            self.become_follower(Term(last.0 + 1), None);
-        }
-        let own_id = self.own_id();
-        for to in self.membership.members().filter(|id| *id != own_id) {
-            let (number, promise) = (0, Duration::ZERO);
-            (self.outbox).send(
-                to,
-                self.term,
-                MessageBody::HeartbeatResponse { number, promise },
-            );
+        if last != Term(0) && self.term <= last {
+            let increase = (last.0 - self.term.0).min(TERM_INCREASE_MAX - 1) + 1;
+            self.become_follower(Term(self.term.0 + increase), None);
         }
     }
 
@@ -78,6 +76,11 @@ impl Raft {
         // Each floor is sufficient, and one that rose with the leader's log might never be reached.
         self.readmitted_from = Some(self.readmitted_from.map_or(floor, |it| it.min(floor)));
         self.end_rollback_if_durable();
+    }
+
+    /// Takes back [`Raft::readmit`], so that further evidence of the rollback counts.
+    pub fn revoke_readmission(&mut self) {
+        self.readmitted_from = None;
     }
 
     pub(super) fn end_rollback_if_durable(&mut self) {

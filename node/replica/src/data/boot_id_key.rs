@@ -11,7 +11,7 @@ use std::path::Path;
 use raftery_fs::{Fs, small};
 use sha2::{Digest, Sha256};
 
-const BOOT_ID_KEY_FILE: &str = "start-key";
+pub(crate) const BOOT_ID_KEY_FILE: &str = "start-key";
 const KEY_BYTES: usize = 32;
 
 /// A secret key in the data directory. Copies of the directory contain the same key.
@@ -57,11 +57,11 @@ impl BootIdKey {
         self.sign(boot, random) == id
     }
 
-    /// Signs that the start with the ID `start` has stored the committed entry at `index`.
-    pub(crate) fn sign_held(&self, lineage: u64, start: u64, index: u64) -> u64 {
+    /// Signs the words of a statement about a stored entry.
+    pub(crate) fn sign_held(&self, words: &[u64]) -> u64 {
         let hash = Sha256::new()
             .chain_update(self.0)
-            .chain_update([lineage, start, index].map(u64::to_le_bytes).as_flattened())
+            .chain_update(Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes())))
             .finalize();
         u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
     }

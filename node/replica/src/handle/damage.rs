@@ -22,8 +22,8 @@ use tonic::{Code, Status};
 use tracing::{error, info, warn};
 
 use super::Handle;
+use super::log_reports::report_log;
 use super::membership::successors;
-use super::readmission::report_log;
 use crate::availability::Availability;
 use crate::events::EventSender;
 use crate::grpc_status::to_status;
@@ -154,7 +154,7 @@ impl Handle {
         let running = self.running().map_err(|error| to_status(&error))?;
         if request.wants_log {
             return Ok(proto::CheckStoreResponse {
-                log: report_log(running).await,
+                log: report_log(running, raftery_raft::Term(request.ended_term)).await,
                 ..proto::CheckStoreResponse::default()
             });
         }

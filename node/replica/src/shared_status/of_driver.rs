@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftery_driver::availability::{Availability, Shedding};
-use raftery_driver::{Clients, Divergence, Driver};
+use raftery_driver::{Clients, Divergence, Driver, Stamp};
 use raftery_raft::{Instant, LogIndex, MemberId, RoleKind, Status};
 
-use super::SharedStatus;
+use super::{NOT_POISONED, SharedStatus};
 use crate::clock;
 
 impl SharedStatus {
@@ -25,6 +25,7 @@ impl SharedStatus {
         self.leader
             .store(status.leader.map_or(0, |id| id.0), Ordering::Release);
         self.term.store(status.term.0, Ordering::Relaxed);
+        (self.membership_index).store(status.membership.index.0, Ordering::Relaxed);
     }
 
     /// Updates the index of the last log entry. The driver calls this before any new entry can be
@@ -40,8 +41,12 @@ impl SharedStatus {
         LogIndex(self.last_index.load(Ordering::Acquire))
     }
 
-    pub(crate) fn held_index(&self) -> LogIndex {
-        LogIndex(self.held_index.load(Ordering::Relaxed))
+    pub(crate) fn held(&self) -> Stamp {
+        *self.held.lock().expect(NOT_POISONED)
+    }
+
+    pub(crate) fn membership_index(&self) -> LogIndex {
+        LogIndex(self.membership_index.load(Ordering::Relaxed))
     }
 
     pub(crate) fn set_divergence(&self, divergence: Divergence) {
@@ -81,7 +86,7 @@ impl SharedStatus {
     /// Updates what may change in each turn. The driver task calls this before it executes the effects of the turn.
     pub(crate) fn set_driver_values(&self, driver: &Driver<impl Clients>) {
         self.set_last_index(driver.raft().last_index());
-        (self.held_index).store(driver.held_index().0, Ordering::Relaxed);
+        *self.held.lock().expect(NOT_POISONED) = driver.held();
         self.set_full(!driver.has_space());
         self.set_refuses_new_data(driver.refuses_new_data());
         if let Some(ms) = driver.lease_clock().estimate() {

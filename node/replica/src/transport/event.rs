@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raftery_driver::{FollowerReport, Note, Refusal, Stamp};
-use raftery_raft::{DiskRollback, LogId, LogIndex, MemberId, PeerMessage};
+use raftery_driver::{FollowerReport, Note, OwnStatement, Refusal, Stamp};
+use raftery_raft::{DiskRollback, LogId, MemberId, PeerMessage};
 use tokio::sync::oneshot;
 
 use super::WeakNoticeSender;
@@ -17,8 +17,17 @@ pub enum PeerEvent {
     Stamped(PeerMessage, Stamp),
     /// This peer has answered a handshake with its last committed entry.
     Committed(MemberId, Stamp),
-    /// This peer has proven that an earlier process of this member held this committed entry.
-    Witnessed(MemberId, LogIndex),
+    /// This peer has answered a ping with the last committed entry that it has stored; `None` if it is quarantined.
+    Holds(MemberId, Option<Stamp>),
+    /// A member, which this one may not know, has returned a statement of an earlier process of this member.
+    Witnessed {
+        /// The member.
+        by: MemberId,
+        /// The verified statement.
+        statement: OwnStatement,
+        /// The peer URL that it has named.
+        url: Option<String>,
+    },
     /// A member has sent messages, but this member may have no record of it.
     UnknownSender {
         /// The member that has sent messages.

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
 use tracing::{debug, info};
 
+use super::access::names_url;
 use super::arrival::Arrival;
 use super::gate::{Caller, PeerGate};
 use super::links::Links;
@@ -105,8 +106,12 @@ impl PeerStreams {
         }
         self.check_handshake(&hello)?;
         let from = MemberId(hello.from);
-        // A removed member has no record by which it could be identified. It learns only of its removal.
-        if let Some(removed) = self.removal_notice(from) {
+        self.report_statements(&hello, remote.as_ref()).await;
+        let statements = self.witness.statements(from, &self.shared);
+        // A removed member has no record by which it could be identified. It learns only of its removal, and whether it
+        // was restored.
+        if let Some(mut removed) = self.removal_notice(from) {
+            removed.statements = statements;
             let _ = notices.send(Ok(removed)).await;
             return Ok(answers);
         }
@@ -124,7 +129,8 @@ impl PeerStreams {
                     start: Some(proto::Start { boot, id }),
                     leader_log_end: log_end.map(codec::encode_log_id),
                     committed: committed.map(codec::encode_stamp),
-                    witnessed: self.witness.recall(from).filter(|_| self.may_testify()),
+                    witnessed: self.witness.latest(from).filter(|_| self.may_testify()),
+                    statements,
                     ..self.check_disk(&hello)
                 }
             }
@@ -144,6 +150,20 @@ impl PeerStreams {
         };
         tokio::spawn(self.links.step.clone().run(incoming.run(frames, arrival)));
         Ok(answers)
+    }
+
+    /// This precedes the gate, which refuses members that were added after a restored copy was taken.
+    async fn report_statements(&self, hello: &proto::Handshake, remote: Option<&Remote>) {
+        let is_own = |url: &&String| remote.is_none_or(|it| names_url(it.certificate(), url));
+        for statement in witness::verify_all(&self.me, &hello.statements) {
+            let by = MemberId(hello.from);
+            let url = Some(&hello.peer_url).filter(is_own).cloned();
+            // Ignore an error: the driver has ended.
+            let _ = (self
+                .events
+                .send(PeerEvent::Witnessed { by, statement, url }))
+            .await;
+        }
     }
 
     fn removal_notice(&self, to: MemberId) -> Option<proto::PeerNotice> {
@@ -458,10 +478,8 @@ impl IncomingStream {
                 is_full: self.streams.shared.is_full(),
                 memory_limit_bytes: container_limit_bytes().unwrap_or(u64::MAX),
                 is_damaged: self.streams.shared.store.damage().lost_values > 0,
-                held: Some(witness::sign(
-                    &self.streams.me,
-                    self.streams.shared.held_index(),
-                )),
+                held: Some(witness::sign(&self.streams.me, self.streams.shared.held())),
+                is_quarantined: self.streams.shared.divergence().is_some(),
                 ..Default::default()
             };
             // If the answer can't be sent at once, drop it: it would measure the queue and not the

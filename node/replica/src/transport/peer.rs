@@ -170,6 +170,7 @@ impl PeerTask {
         if let Err(reason) = self.check_version(&answer) {
             return StreamEnd::Broken(reason);
         }
+        self.report_evidence(&answer).await;
         if let Some(proto::Start { boot, id }) = answer.start {
             let boot = Boot { number: boot, id };
             if self.boots.remember(self.id, boot) {
@@ -178,15 +179,6 @@ impl PeerTask {
                     tokio::time::sleep(boot.saved_after()).await;
                     drop(tokio::task::spawn_blocking(move || boots.save(peer, boot)));
                 });
-            }
-            if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
-                self.report(PeerEvent::Committed(self.id, stamp)).await;
-            }
-            if let Some(held) = answer
-                .witnessed
-                .and_then(|it| witness::verify(&self.me, it))
-            {
-                self.report(PeerEvent::Witnessed(self.id, held)).await;
             }
             let (handled, is_handled) = oneshot::channel();
             self.report(PeerEvent::Connected {
@@ -226,6 +218,20 @@ impl PeerTask {
             let _ = is_handled.await;
         }
         end
+    }
+
+    /// Reports what the answer to a handshake says about committed entries.
+    async fn report_evidence(&self, answer: &proto::PeerNotice) {
+        if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
+            self.report(PeerEvent::Committed(self.id, stamp)).await;
+        }
+        let mut statements = witness::verify_all(&self.me, &answer.statements);
+        statements.extend((answer.witnessed).and_then(|it| witness::verify(&self.me, it, true)));
+        for statement in statements {
+            let (by, url) = (self.id, None);
+            self.report(PeerEvent::Witnessed { by, statement, url })
+                .await;
+        }
     }
 
     /// Sends on the open data stream, and on a control stream if there is a queue for it, until the former ends.
@@ -318,7 +324,11 @@ impl PeerTask {
                 None => {}
             }
             if let Some(held) = notice.held {
-                self.witness.remember(id, held);
+                (self.witness).remember(id, held, self.shared.membership_index());
+                if let Some(stamp) = held.stamp.and_then(codec::decode_stamp) {
+                    let stamp = (!notice.is_quarantined).then_some(stamp);
+                    let _ = self.events.try_send(PeerEvent::Holds(id, stamp));
+                }
             }
             if notice.is_data_arriving {
                 let _ = self.events.try_send(PeerEvent::DataArriving);
@@ -407,6 +417,8 @@ impl PeerTask {
     }
 
     fn handshake(&self) -> proto::Handshake {
+        let members = self.shared.members();
+        let own = members.borrow().get(&self.me.id).cloned();
         proto::Handshake {
             cluster_id: self.me.cluster_id,
             lineage: self.me.lineage,
@@ -419,6 +431,8 @@ impl PeerTask {
             last_index: self.shared.last_index().0,
             cluster_version_max: self.me.cluster_version_max.0,
             start: self.me.boot.id,
+            statements: self.witness.statements(self.id, &self.shared),
+            peer_url: (own.and_then(|it| it.peer_urls.into_iter().next())).unwrap_or_default(),
         }
     }
 }

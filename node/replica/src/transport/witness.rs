@@ -1,49 +1,162 @@
 //! Lets peers prove that this member has lost committed entries.
 //!
 //! Each answer to a ping names the last committed entry that the member has stored, and is signed with a key in its
-//! data directory. Peers keep the highest one in memory, and return it in their answers to handshakes. Nothing is written to a
-//! disk for this, and a peer can't forge a claim.
+//! data directory. Peers return the highest one in their handshakes, and in their answers to handshakes. Nobody can forge
+//! such a statement, so it counts even from a caller that a restored member has never heard of.
+//!
+//! Peers keep the statements in memory. They store only one after each change of the membership: a copy from before that
+//! change could otherwise form a quorum of its own once they have been restarted.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use raftery_proto::peer::Held;
+use raftery_driver::{OwnStatement, Stamp};
+use raftery_proto::peer::{self as proto, Held};
 use raftery_raft::{LogIndex, MemberId};
+use tokio::sync::watch;
 
+use super::codec::{decode_stamp, encode_stamp};
 use crate::data::identity::LocalMember;
+use crate::data::volume_record::VolumeRecord;
+use crate::shared_status::SharedStatus;
 
 const NOT_POISONED: &str = "no holder of the lock panics";
+/// The most stored statements. Those of removed members stay, because their volumes can be restored too.
+const STORED_MAX: usize = 32;
+/// The statement in memory, and the stored one.
+const RETURNED_MAX: usize = 2;
 
 /// The highest entry that each peer has claimed to hold.
-#[derive(Debug, Default)]
-pub(crate) struct Witness(Mutex<BTreeMap<MemberId, Held>>);
+#[derive(Debug)]
+pub(crate) struct Witness {
+    latest: Mutex<BTreeMap<MemberId, Held>>,
+    record: watch::Sender<VolumeRecord>,
+    /// The peer URLs of the callers that have proven a restore of this member.
+    urls: Mutex<BTreeMap<MemberId, String>>,
+}
 
 impl Witness {
-    pub(super) fn remember(&self, peer: MemberId, held: Held) {
-        let mut peers = self.0.lock().expect(NOT_POISONED);
+    pub(crate) fn new(record: watch::Sender<VolumeRecord>) -> Self {
+        Self {
+            latest: Mutex::default(),
+            record,
+            urls: Mutex::default(),
+        }
+    }
+
+    /// `membership` is the index of this member's committed membership.
+    pub(super) fn remember(&self, peer: MemberId, held: Held, membership: LogIndex) {
+        let mut peers = self.latest.lock().expect(NOT_POISONED);
         let known = peers.entry(peer).or_insert(held);
         if held.index >= known.index {
             *known = held;
         }
+        let worth = |it: &Held| (it.index >= membership.0).then_some(it.stamp.is_some());
+        self.record.send_if_modified(|record| {
+            let stored = &mut record.statements;
+            let is_better = worth(&held) > stored.get(&peer.0).and_then(worth);
+            if is_better {
+                stored.insert(peer.0, held);
+            }
+            if stored.len() > STORED_MAX {
+                let oldest = stored.iter().min_by_key(|(_, it)| it.index);
+                let oldest = oldest.map(|(id, _)| *id);
+                stored.retain(|id, _| Some(*id) != oldest);
+            }
+            is_better
+        });
     }
 
-    pub(super) fn recall(&self, peer: MemberId) -> Option<Held> {
-        self.0.lock().expect(NOT_POISONED).get(&peer).copied()
+    /// Returns the highest statement that this process has received.
+    pub(super) fn latest(&self, peer: MemberId) -> Option<Held> {
+        self.latest.lock().expect(NOT_POISONED).get(&peer).copied()
+    }
+
+    /// Returns that one and the stored one. A quarantined member has none, because they are from an abandoned history.
+    pub(super) fn statements(&self, peer: MemberId, shared: &SharedStatus) -> Vec<Held> {
+        if shared.divergence().is_some() {
+            return Vec::new();
+        }
+        let stored = self.record.borrow().statements.get(&peer.0).copied();
+        Vec::from_iter(self.latest(peer).into_iter().chain(stored))
+    }
+
+    pub(crate) fn add_url(&self, id: MemberId, url: String) {
+        self.urls.lock().expect(NOT_POISONED).insert(id, url);
+    }
+
+    pub(crate) fn url(&self, id: MemberId) -> Option<String> {
+        self.urls.lock().expect(NOT_POISONED).get(&id).cloned()
     }
 }
 
-/// Returns the signed statement that this process holds the entry at `index`.
-pub(super) fn sign(me: &LocalMember, LogIndex(index): LogIndex) -> Held {
-    let start = me.boot.id;
+/// Returns the signed statement that this process holds an entry.
+pub(super) fn sign(me: &LocalMember, held: Stamp) -> Held {
+    let (start, index, stamp) = (me.boot.id, held.at.index.0, encode_stamp(held));
     Held {
         start,
         index,
-        signature: me.boot_id_key.sign_held(me.lineage, start, index),
+        signature: me.boot_id_key.sign_held(&[me.lineage, start, index]),
+        stamp: Some(stamp),
+        stamp_signature: sign_stamp(me, start, stamp),
     }
 }
 
-/// Returns the index in a statement if an earlier process of this member has signed it.
-pub(super) fn verify(me: &LocalMember, held: Held) -> Option<LogIndex> {
-    let signature = (me.boot_id_key).sign_held(me.lineage, held.start, held.index);
-    (held.start != me.boot.id && held.signature == signature).then_some(LogIndex(held.index))
+/// Returns the contents of a statement if an earlier process of this member has signed it.
+pub(super) fn verify(me: &LocalMember, held: Held, is_latest: bool) -> Option<OwnStatement> {
+    let signature = (me.boot_id_key).sign_held(&[me.lineage, held.start, held.index]);
+    let stamp = (held.stamp).filter(|it| sign_stamp(me, held.start, *it) == held.stamp_signature);
+    (held.start != me.boot.id && held.signature == signature).then(|| OwnStatement {
+        index: LogIndex(held.index),
+        stamp: stamp.and_then(decode_stamp),
+        is_latest,
+    })
+}
+
+/// Verifies a peer's result of [`Witness::statements`].
+pub(super) fn verify_all(me: &LocalMember, statements: &[Held]) -> Vec<OwnStatement> {
+    let statements = statements.iter().take(RETURNED_MAX);
+    Vec::from_iter(statements.filter_map(|held| verify(me, *held, false)))
+}
+
+fn sign_stamp(me: &LocalMember, start: u64, stamp: proto::Stamp) -> u64 {
+    let proto::Stamp {
+        term,
+        index,
+        mark_term,
+        mark_index,
+        mark_id,
+    } = stamp;
+    let words = [
+        me.lineage, start, index, term, mark_term, mark_index, mark_id,
+    ];
+    me.boot_id_key.sign_held(&words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_statement_is_stored_for_each_membership() {
+        let (record, mut changes) = watch::channel(VolumeRecord::default());
+        let (witness, peer) = (Witness::new(record), MemberId(1));
+        for (index, membership, is_stored) in [
+            (5, 1, true),
+            (9, 1, false),
+            (9, 10, false),
+            (12, 10, true),
+            (20, 10, false),
+        ] {
+            let held = Held {
+                index,
+                ..Held::default()
+            };
+            witness.remember(peer, held, LogIndex(membership));
+            assert_eq!(changes.borrow_and_update().has_changed(), is_stored);
+        }
+        let statements = witness.statements(peer, &SharedStatus::default());
+        let indexes = Vec::from_iter(statements.iter().map(|it| it.index));
+        assert_eq!(indexes, [20, 12]);
+    }
 }

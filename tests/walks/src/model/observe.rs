@@ -145,6 +145,7 @@ impl Model {
             removed: raft.removed.clone(),
             rolled_back: self.flaw(ordinal) == Some(Flaw::RolledBack)
                 || (is_diverged && id.0.is_multiple_of(2)),
+            withheld_vote: None,
             quarantined: is_diverged.then(|| "it has other entries".to_owned()),
             scoring: raft.scoring,
             ledger: LedgerExport {

@@ -55,6 +55,7 @@ pub(super) async fn describe(
     let alarms = overview.alarms.affecting(raft.id);
     let (recent, recent_failures) = recorder.recent();
     let certificates = certificates(tls);
+    let volume = handle.volume_status();
     Ok(pb::MemberResponse {
         cluster_id: handle.header().cluster_id,
         lineage: handle.lineage(),
@@ -91,8 +92,15 @@ pub(super) async fn describe(
         last_index: raft.last_index.0,
         all_alarms: recorder::alarms(handle),
         certificates,
-        quarantined: quarantine::describe(handle.divergence()),
+        quarantined: quarantine::describe(handle.divergence(), raft.id),
         is_rolled_back: raft.rolled_back.is_some(),
+        is_waiting_copy: volume.is_waiting_copy,
+        awaited_members: volume.awaited.iter().map(|id| id.0).collect(),
+        missing_writes: volume.missing.map(|it| pb::MissingWrites {
+            holder: it.holder.0,
+            index: it.entry.index.0,
+            is_overwritten: it.is_overwritten,
+        }),
         lost_values: handle.lost_values(),
         stored_memory: Some(handle.stored_memory()),
         versions: Some(handle.versions()),

@@ -59,6 +59,7 @@ impl DriverTask {
                 outputs.shared.set_divergence(divergence);
                 tokio::spawn(outputs.quarantine.clone().store(divergence));
             }
+            Effect::Volume(status) => _ = outputs.shared.volume_status.send_replace(*status),
             Effect::Shedding(shedding) => self.publish_shedding(shedding),
             Effect::Observed(Observed::LeasesRestarted) => info!(
                 leases = outputs.shared.lease_count(),

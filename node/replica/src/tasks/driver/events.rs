@@ -92,12 +92,13 @@ impl DriverTask {
                 let _ = reply.send(self.driver.successors());
                 return None;
             }
-            Input::ReportLog(reply) => {
-                let _ = reply.send(self.driver.report_log());
+            Input::ReportLog(ended, reply) => {
+                let _ = reply.send(self.driver.report_log(clock::now(), ended));
                 return None;
             }
             Input::LogReports(reports, reply) => {
-                let _ = reply.send(self.driver.on_log_reports(clock::now(), reports));
+                self.driver.on_log_reports(clock::now(), reports);
+                let _ = reply.send(());
                 return None;
             }
             Input::Change {
@@ -167,7 +168,14 @@ impl DriverTask {
             PeerEvent::Message(message) => DriverInput::Message(message),
             PeerEvent::Stamped(message, stamp) => DriverInput::Stamped(message, stamp),
             PeerEvent::Committed(peer, stamp) => DriverInput::PeerCommitted(peer, stamp),
-            PeerEvent::Witnessed(by, held) => DriverInput::Witnessed(by, held),
+            PeerEvent::Holds(peer, held) => DriverInput::PeerHolds(peer, held),
+            PeerEvent::Witnessed { by, statement, url } => {
+                let response = self.step(DriverInput::Witnessed(by, statement));
+                if let Some(url) = url.filter(|_| response == Response::Witness) {
+                    self.outputs.transport.witness.add_url(by, url);
+                }
+                return None;
+            }
             PeerEvent::PingAnswered { id, took } => DriverInput::PingAnswered(id, took),
             PeerEvent::ConnectionRefused(id) => DriverInput::ConnectionRefused(id),
             PeerEvent::Note(from, note) => DriverInput::Note(from, note),
