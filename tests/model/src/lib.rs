@@ -27,12 +27,14 @@
 //!
 //! Two more models check shortcuts: when a leader may answer a follower's read at once ([`reads`]), and when a
 //! follower may commit before its leader ([`writes`]), also during membership changes.
-//! [`readmission`] checks when a rolled-back member votes again.
+//! [`readmission`] checks when a rolled-back member votes again, and [`restores`] combines restored volumes with
+//! membership changes.
 
 mod defect;
 pub mod liveness;
 pub mod readmission;
 pub mod reads;
+pub mod restores;
 pub mod safety;
 mod types;
 pub mod writes;

@@ -261,7 +261,7 @@ async fn ask(
         from: running.me.id.0,
         to: id.0,
         exit,
-        wants_log: false,
+        ..Default::default()
     };
     let late = |_| Status::deadline_exceeded("it took too long");
     let answer = timeout(time, client.check_store(request)).await;

@@ -4,5 +4,6 @@ mod defects;
 mod liveness;
 mod readmission;
 mod reads;
+mod restores;
 mod safety;
 mod writes;

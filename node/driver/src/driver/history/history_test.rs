@@ -2,13 +2,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raftery_raft::{
-    ConfChange, Entry, HardState, Heartbeat, Membership, PROMISE_MAX, PersistSeq, Raft, RaftConfig,
-    RecoveredState, Term,
+    ConfChange, DiskRollback, Entry, HardState, Heartbeat, LogIndex, Membership, PROMISE_MAX,
+    PersistSeq, Raft, RaftConfig, RecoveredState, Term,
 };
 use raftery_state::{ImportSource, ImportStep, LogRetention};
 
 use super::*;
-use crate::{DriverConfig, DriverParts, Facts, Input, Outgoing, Waiter};
+use crate::{DriverConfig, DriverParts, Facts, Input, Outgoing, OwnStatement, Response, Waiter};
 
 #[derive(Debug)]
 struct Nobody;
@@ -109,32 +109,143 @@ fn a_leader_that_fails_early_lets_no_old_candidate_win() {
     ] {
         grants(&mut driver, 0, input);
     }
-    let asks = |index| message(3, 4, MessageBody::PreVote { last: at(index) });
     assert!(!grants(&mut driver, 3, asks(8)));
     assert!(grants(&mut driver, 3, asks(9)));
 }
 
-#[test]
-fn only_a_peer_with_the_same_history_takes_the_vote_away() {
-    let (peer, mark) = (MemberId(2), None);
-    // This member has committed index 2 in term 2.
-    for (term, loses_vote) in [(2, true), (1, false)] {
-        for claim in [
-            Input::Witnessed(peer, LogIndex(9)),
-            Input::RollbackClaimed(peer, DiskRollback::BootCounterWentBack),
-        ] {
-            let (mut driver, term) = (start(1), Term(term));
-            let theirs = LogId { term, ..at(9) };
-            grants(
-                &mut driver,
-                0,
-                Input::PeerCommitted(peer, Stamp { at: theirs, mark }),
-            );
-            grants(&mut driver, 0, claim);
-            let asks = message(3, 4, MessageBody::PreVote { last: at(9) });
-            assert_eq!(grants(&mut driver, 3, asks), !loses_vote);
-        }
+fn stamp(index: u64) -> Stamp {
+    let (at, mark) = (at(index), None);
+    Stamp { at, mark }
+}
+
+fn statement(stamp: Stamp, is_latest: bool) -> OwnStatement {
+    OwnStatement {
+        index: stamp.at.index,
+        stamp: Some(stamp),
+        is_latest,
     }
+}
+
+fn asks(index: u64) -> Input<Nobody> {
+    message(3, 4, MessageBody::PreVote { last: at(index) })
+}
+
+#[test]
+fn a_peer_with_another_history_needs_a_signed_statement() {
+    let peer = MemberId(2);
+    // This member has committed index 2 in term 2.
+    for (term, is_signed, loses_vote) in [(2, false, true), (1, false, false), (1, true, true)] {
+        let (mut driver, mut theirs) = (start(1), stamp(9));
+        theirs.at.term = Term(term);
+        grants(&mut driver, 0, Input::PeerCommitted(peer, theirs));
+        let claim = match is_signed {
+            true => Input::Witnessed(peer, statement(stamp(9), true)),
+            false => Input::RollbackClaimed(peer, DiskRollback::BootCounterWentBack),
+        };
+        grants(&mut driver, 0, claim);
+        assert_eq!(grants(&mut driver, 3, asks(9)), !loses_vote);
+    }
+}
+
+#[test]
+fn an_unknown_caller_counts_only_if_it_proves_a_restore() {
+    for (index, response) in [(2, Response::Done), (9, Response::Witness)] {
+        let (mut driver, caller) = (start(1), MemberId(7));
+        let input = Input::Witnessed(caller, statement(stamp(index), false));
+        assert_eq!(driver.step(Instant::default(), input), response);
+        assert_eq!(grants(&mut driver, 3, asks(9)), response == Response::Done);
+    }
+}
+
+#[test]
+fn a_stored_statement_does_not_vouch_for_the_volume() {
+    for is_latest in [false, true] {
+        let mut driver = start(1);
+        grants(&mut driver, 0, Input::Restarted);
+        let input = Input::Witnessed(MemberId(2), statement(stamp(2), is_latest));
+        grants(&mut driver, 0, input);
+        assert_eq!(grants(&mut driver, 3, asks(9)), is_latest);
+    }
+}
+
+#[test]
+fn a_member_that_contradicts_its_own_statement_is_quarantined() {
+    let (mut driver, mut forgotten) = (start(1), stamp(9));
+    forgotten.at.term = Term(1);
+    let input = Input::Witnessed(MemberId(7), statement(forgotten, false));
+    grants(&mut driver, 0, input);
+    assert_eq!(driver.divergence().map(|it| it.theirs), Some(forgotten.at));
+}
+
+#[test]
+fn candidates_need_the_entries_that_a_peer_has_held() {
+    let (mut driver, peer) = (start(1), MemberId(2));
+    grants(&mut driver, 0, Input::PeerHolds(peer, Some(stamp(9))));
+    grants(&mut driver, 0, Input::Disconnected(peer));
+    assert!(!grants(&mut driver, 3, asks(8)));
+    assert!(grants(&mut driver, 3, asks(9)));
+    grants(&mut driver, 3, Input::PeerHolds(peer, None));
+    assert!(grants(&mut driver, 3, asks(8)), "the peer is quarantined");
+}
+
+#[test]
+fn a_missing_entry_is_reported_and_stored() {
+    let (mut driver, holder) = (start(1), MemberId(2));
+    grants(&mut driver, 0, Input::PeerHolds(holder, Some(stamp(9))));
+    for (reporters, is_reported) in [(0, false), (1, true)] {
+        let now = Instant(Duration::from_secs(6));
+        let reports =
+            (3..3 + reporters).map(|id| (MemberId(id), start(id).report_log(now, Term(0))));
+        driver.on_log_reports(now, reports.collect());
+        grants(&mut driver, 6, Input::Tick);
+        let status = driver.volume_status();
+        assert_eq!(status.missing.is_some(), is_reported, "it needs a quorum");
+        assert_eq!(status.evidence.contains_key(&holder), is_reported);
+    }
+    let mut restarted = start(1);
+    let evidence = driver.volume_status().evidence.clone();
+    grants(&mut restarted, 0, Input::StoredEvidence(evidence));
+    assert!(!grants(&mut restarted, 3, asks(8)));
+}
+
+#[test]
+fn an_overwritten_entry_is_reported_until_a_person_accepts_that() {
+    let (mut driver, holder) = (start(1), MemberId(2));
+    grants(&mut driver, 0, Input::PeerHolds(holder, Some(stamp(9))));
+    let (term, index) = (Term(3), LogIndex(3));
+    let append = MessageBody::Append {
+        prev: at(2),
+        entries: vec![Entry {
+            id: LogId { term, index },
+            payload: Payload::Blank,
+        }],
+        commit: index,
+    };
+    grants(&mut driver, 0, message(3, 3, append));
+    grants(&mut driver, 600, Input::Tick);
+    assert!(driver.volume_status().missing.unwrap().is_overwritten);
+    grants(&mut driver, 600, Input::AcceptLoss);
+    assert_eq!(driver.volume_status().missing, None);
+    assert!(driver.volume_status().evidence.is_empty());
+}
+
+#[test]
+fn a_copy_has_no_timeout_and_no_peer_vouches_for_it() {
+    let (mut driver, now) = (start(1), Instant(Duration::from_secs(600)));
+    let vouches = Input::Witnessed(MemberId(3), statement(stamp(2), true));
+    for input in [Input::Restarted, Input::Copied, vouches] {
+        grants(&mut driver, 0, input);
+    }
+    driver.on_log_reports(
+        now,
+        [(MemberId(3), start(3).report_log(now, Term(0)))].into(),
+    );
+    assert!(!grants(&mut driver, 600, asks(9)));
+    let status = driver.volume_status();
+    assert!(status.is_waiting_copy && status.awaited == [MemberId(2)].into());
+    grants(&mut driver, 600, Input::AcceptLoss);
+    assert!(grants(&mut driver, 600, asks(9)));
+    assert!(driver.volume_status().is_current);
 }
 
 #[test]
