@@ -5,22 +5,27 @@
 //! spite of that (`properties`). Members run the product's driver, Raft, write-ahead log and state, as in the other
 //! runs. Their connections begin with the server's handshake, because that carries the evidence of a rollback.
 //!
-//! A run begins with ordinary faults, during which volumes are copied. Up to three restores follow (`restores`).
-//! After each one, all faults end, and every member must either vote and follow the leader, or be
-//! quarantined. Some runs end
-//! with bit rot in the stores (`rot`), and others with members that lose values and ask to exit (`exits`).
+//! A run begins with ordinary faults, during which volumes are copied. In half of the runs, members are also added,
+//! removed and replaced (`changes`). Up to three restores follow (`restores`), and no loss may be silent (`losses`).
+//! After each one, all faults end, and every member must vote and follow the leader, unless it needs a person
+//! (`recovery`). Some runs end with bit rot in the stores (`rot`), and others with members that lose values and ask to
+//! exit (`exits`).
 //!
 //! `sim --lies --seed 17` repeats a run and prints each event.
 
+mod changes;
 mod effects;
 mod exits;
 mod history;
 mod links;
+mod losses;
 mod member;
 mod properties;
-mod readmission;
+mod protocol;
+mod recovery;
 mod restores;
 mod rot;
+mod stories;
 mod tally;
 
 use std::collections::BTreeSet;
@@ -34,10 +39,11 @@ use raftery_state::command::{self, ClientRequestId, Command};
 use raftery_store::{PutOp, WriteOp};
 
 use self::exits::Exits;
-use self::history::{Histories, put_if_present, value_of};
+use self::history::{Histories, History, put_if_present, value_of};
 use self::links::LinkEvent;
 use self::member::{Call, Member};
 use self::properties::Promises;
+pub use self::stories::Story;
 pub use self::tally::{Occurrence, Tally};
 use crate::clients::WriteId;
 use crate::disk::DiskError;
@@ -69,8 +75,24 @@ fn disk_violation(error: impl Into<DiskError>) -> (&'static str, String) {
 /// # Errors
 /// Returns the first violated property. A panic of the code under test counts as a violation.
 pub fn run(seed: u64, listener: Option<Listener<'_>>) -> Result<Tally, Violation> {
+    run_with(seed, listener, |cluster| cluster.run_phases())
+}
+
+/// Like [`run`], for a scripted run. The seed decides only the timing.
+///
+/// # Errors
+/// As [`run`].
+pub fn tell(story: Story, seed: u64, listener: Option<Listener<'_>>) -> Result<Tally, Violation> {
+    run_with(seed, listener, |cluster| cluster.tell(story))
+}
+
+fn run_with(
+    seed: u64,
+    listener: Option<Listener<'_>>,
+    script: impl FnOnce(&mut Cluster<'_>) -> Checked,
+) -> Result<Tally, Violation> {
     let mut cluster = Cluster::new(seed, Trace(listener));
-    match catch_panic(|| cluster.run_phases()) {
+    match catch_panic(|| script(&mut cluster)) {
         Ok(()) => Ok(cluster.tally),
         Err((property, what)) => Err(Violation {
             seed,
@@ -102,7 +124,9 @@ enum ProcessEvent {
     StoreQuarantine,
     Crash,
     CheckRollbackNoticed,
-    Ask(readmission::Round),
+    /// A peer has proven to the member that it had held this history.
+    Proven(History),
+    Ask(protocol::Round),
     Link(LinkEvent),
 }
 
@@ -119,6 +143,8 @@ struct Cluster<'a> {
     retention: LogRetentionOptions,
     /// The last number that was given to a process, a stream or a write.
     number: u64,
+    /// Whether the membership changes in this run.
+    has_changes: bool,
     /// Whether members may crash by themselves, at the moment at which it does the most harm.
     has_ambushes: bool,
     /// Whether members may fail because of bit rot.
@@ -160,6 +186,7 @@ impl<'a> Cluster<'a> {
             cuts: BTreeSet::new(),
             retention,
             number: 0,
+            has_changes: false,
             has_ambushes: false,
             may_fail: false,
             exits: Exits::default(),
@@ -270,20 +297,21 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Returns the members that can be started, also those that were removed.
     fn everybody(&self) -> Vec<usize> {
-        (0..self.members.len()).collect()
+        Vec::from_iter((0..self.members.len()).filter(|at| !self.members[*at].is_gone))
     }
 
     fn running(&self) -> Vec<usize> {
         let mut running = self.everybody();
-        running.retain(|at| self.members[*at].process.is_some());
+        running.retain(|at| self.members[*at].live().is_some());
         running
     }
 
     /// Returns the leader with the highest term.
     fn leader(&self) -> Option<usize> {
         let led = |at: usize| {
-            let raft = self.members[at].process.as_ref()?.node.driver.raft();
+            let raft = self.members[at].live()?.node.driver.raft();
             Some((raft.last_id_if_leader()?.term, at))
         };
         Some((0..self.members.len()).filter_map(led).max()?.1)

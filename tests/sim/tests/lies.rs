@@ -1,9 +1,10 @@
 //! Checks the properties of runs in which disks go back to volume snapshots, and that each kind of fault and outcome
 //! occurs in them. `make soak CASE=lies` searches new seeds.
 
-use raftery_sim::lies::{Tally, run};
+use raftery_sim::lies::{Story, Tally, run, tell};
 
 const SEEDS: u64 = 300;
+const SEEDS_FOR_A_STORY: u64 = 8;
 
 fn run_seed(seed: u64) -> Tally {
     run(seed, None).unwrap_or_else(|violation| panic!("with LIES=1: {violation}"))
@@ -24,4 +25,38 @@ fn restored_volumes_violate_no_property_and_every_outcome_occurs() {
 fn a_run_with_restored_volumes_can_be_repeated() {
     assert_eq!(run_seed(17), run_seed(17));
     assert_ne!(run_seed(17), run_seed(18));
+}
+
+fn tell_with_several_timings(story: Story) {
+    for seed in 1..=SEEDS_FOR_A_STORY {
+        if let Err(violation) = tell(story, seed, None) {
+            let _ = tell(story, seed, Some(&mut |line| println!("{line}")));
+            panic!("{violation}");
+        }
+    }
+}
+
+#[test]
+fn a_restored_sole_member_does_not_split_the_cluster() {
+    tell_with_several_timings(Story::SoleMemberAfterGrowth);
+}
+
+#[test]
+fn a_restored_pair_heeds_the_replacement_of_the_third() {
+    tell_with_several_timings(Story::PairBeforeReplacement);
+}
+
+#[test]
+fn members_restored_around_a_replacement_vote_again() {
+    tell_with_several_timings(Story::BothSidesOfReplacement);
+}
+
+#[test]
+fn a_loss_that_a_witness_proves_is_reported() {
+    tell_with_several_timings(Story::AllHoldersBesideWitness);
+}
+
+#[test]
+fn copies_wait_for_the_intact_member() {
+    tell_with_several_timings(Story::CopiesBeforeIntactMember);
 }

@@ -18,6 +18,8 @@ impl Cluster<'_> {
         let member = &mut self.members[at];
         let process = member.process.as_mut().expect("it runs");
         match event {
+            ProcessEvent::Crash => self.crash(at),
+            _ if process.is_exiting => {}
             ProcessEvent::Turn if process.turn_at == Some(self.now) => {
                 process.turn_at = None;
                 self.step(at, Input::Tick)?;
@@ -42,7 +44,8 @@ impl Cluster<'_> {
             ProcessEvent::StoreQuarantine => {
                 member.volume.quarantine = process.node.driver.divergence();
             }
-            ProcessEvent::Crash => self.crash(at),
+            ProcessEvent::Proven(_) if process.is_disk_hanging => {}
+            ProcessEvent::Proven(held) => member.volume.proven.push(held),
             ProcessEvent::CheckRollbackNoticed => self.check_rollback_noticed(at)?,
             ProcessEvent::Ask(round) => self.continue_round(at, round)?,
             ProcessEvent::Link(event) => self.on_link_event(at, event)?,
@@ -52,7 +55,11 @@ impl Cluster<'_> {
 
     /// Passes an input to a driver without ending its turn.
     pub(super) fn step(&mut self, at: usize, input: Input<Call>) -> Checked<Response> {
-        let response = self.members[at].process().node.driver.step(self.now, input);
+        let process = self.members[at].process();
+        if process.is_exiting {
+            return Ok(Response::Done);
+        }
+        let response = process.node.driver.step(self.now, input);
         self.follow_commits(at)?;
         Ok(response)
     }
@@ -71,15 +78,24 @@ impl Cluster<'_> {
 
     pub(super) fn end_turn(&mut self, at: usize) -> Checked {
         let (now, process) = (self.now, self.members[at].process());
+        if process.is_exiting {
+            return Ok(());
+        }
         // These runs have no wall clock, and snapshots arrive at once.
         let effects = process.node.end_turn(now, 0, false, true);
         let sleep = process.node.driver.sleep_time(now);
         self.plan_turn(at, sleep);
+        self.follow_commits(at)?;
+        self.update_links(at);
         for effect in effects {
             self.execute(at, effect)?;
         }
         let process = self.members[at].process();
         process.is_quarantined = process.node.driver.divergence().is_some();
+        if process.node.driver.is_removed() {
+            self.exit_as_removed(at);
+        }
+        self.close_links_to_removed(at);
         Ok(())
     }
 
@@ -206,6 +222,8 @@ impl Cluster<'_> {
             if let Some(Patient(call)) = client {
                 self.answer_exit_request(at, &entry);
                 self.tally.count(Occurrence::Write);
+                let committed = self.members[at].volume.committed;
+                (self.histories).acknowledge(self.histories.up_to(committed, entry.id.index));
                 self.check_response(at, call)?;
             }
         }

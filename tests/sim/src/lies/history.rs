@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raftery_raft::{Entry, LogId, LogIndex, Payload};
+use raftery_raft::{Entry, LogId, LogIndex, Membership, Payload};
 use raftery_state::command::{self, Command};
 use raftery_store::{
     Compare, CompareResult, CompareTarget, KeyRange, PutOp, TxnOp, TxnRequestOp, WriteOp,
@@ -24,6 +25,8 @@ struct Node {
     children: Vec<History>,
     entry: Entry,
     registers: [Value; Key::COUNT],
+    membership: Rc<Membership>,
+    is_acknowledged: bool,
 }
 
 /// How an entry continues a history.
@@ -54,6 +57,8 @@ impl Default for Histories {
                 payload: Payload::Blank,
             },
             registers: [None; Key::COUNT],
+            membership: Rc::default(),
+            is_acknowledged: false,
         };
         Self {
             nodes: vec![root],
@@ -80,6 +85,10 @@ impl Histories {
                 continuation = Continuation::Mixture;
             }
         }
+        let mut membership = Rc::clone(&self.nodes[parent.0].membership);
+        if let Payload::ConfChange(change) = &entry.payload {
+            Rc::make_mut(&mut membership).apply_conf_change(entry.id.index, change);
+        }
         let history = History(self.nodes.len());
         self.nodes[parent.0].children.push(history);
         self.nodes.push(Node {
@@ -87,6 +96,8 @@ impl Histories {
             children: Vec::new(),
             entry: entry.clone(),
             registers,
+            membership,
+            is_acknowledged: false,
         });
         (history, continuation)
     }
@@ -97,6 +108,37 @@ impl Histories {
 
     pub(super) fn value(&self, history: History, key: Key) -> Value {
         self.nodes[history.0].registers[key.place()]
+    }
+
+    pub(super) fn membership(&self, history: History) -> &Membership {
+        &self.nodes[history.0].membership
+    }
+
+    /// Called when a client has the response to the last entry of `history`.
+    pub(super) fn acknowledge(&mut self, history: History) {
+        self.nodes[history.0].is_acknowledged = true;
+    }
+
+    /// Returns `history` up to its last acknowledged write.
+    pub(super) fn last_acknowledged(&self, mut history: History) -> History {
+        while history != History::default() && !self.nodes[history.0].is_acknowledged {
+            history = self.nodes[history.0].parent;
+        }
+        history
+    }
+
+    /// Returns the longest history with which both begin.
+    pub(super) fn common(&self, mut one: History, mut other: History) -> History {
+        while one != other {
+            // A node comes after its parent.
+            let later = if one.0 > other.0 {
+                &mut one
+            } else {
+                &mut other
+            };
+            *later = self.nodes[later.0].parent;
+        }
+        one
     }
 
     /// Returns `history` without the entries after `index`.

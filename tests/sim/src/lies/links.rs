@@ -1,11 +1,12 @@
-//! The streams between members. As in the server, each member opens one to each peer, and learns from the answers
-//! to its pings what the peer holds.
+//! The streams between members. As in the server, a member opens one to each peer whose record it has applied. It
+//! answers other callers on their own streams, and tells those that were removed.
 
-use raftery_driver::{Input, Outgoing, Response};
-use raftery_raft::{Instant, LogId, LogIndex, MessageBody, Term};
+use raftery_driver::{Input, Lane, Outgoing, Response};
+use raftery_raft::{Instant, LogId, MessageBody, Term};
 
 use super::history::History;
-use super::{Checked, Cluster, Occurrence, ProcessEvent, disk_violation, id};
+use super::losses::Knowledge;
+use super::{Checked, Cluster, Occurrence, ProcessEvent, disk_violation, id, number};
 use crate::faults::micros;
 use crate::handshake::Welcome;
 use crate::streams::{Received, Sending, transfer};
@@ -14,14 +15,20 @@ use crate::trace::Line;
 /// A member's stream to a peer, and what it remembers of the peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Link {
+    /// Whether the member keeps a stream to the peer open.
+    pub(super) is_wanted: bool,
     /// The number of the stream, unless it is broken.
     stream: Option<u64>,
     /// When the driver learned that the stream is open, until it learns that it is broken.
     connected_at: Option<Instant>,
     /// When the last message on each lane arrives.
     arrivals: [Instant; 2],
-    /// The last committed entry that was really on the peer's disk when it answered a ping.
-    seen: LogIndex,
+    /// The committed entries that were really on the peer's disk when it answered a ping.
+    pub(super) seen: History,
+    /// The process that answered that ping.
+    pub(super) seen_in: u64,
+    /// The peer's own stream, if it has sent messages without being a known member.
+    unknown_caller: Option<u64>,
 }
 
 /// What happens at one end of a stream. A `usize` is the other end, and a `u64` the stream's number.
@@ -32,6 +39,10 @@ pub(super) enum LinkEvent {
     Ping,
     /// The history is what the sender had committed.
     Message(usize, u64, Box<Outgoing>, History),
+    /// Like `Message`, but on the receiver's own stream.
+    Notice(usize, u64, Box<Outgoing>, History),
+    /// The peer has answered that the member was removed.
+    Removed(usize),
     /// The sender has transferred a snapshot.
     Snapshot(usize, Box<Sending>),
 }
@@ -39,25 +50,54 @@ pub(super) enum LinkEvent {
 /// The answer to a handshake.
 pub(super) struct Answer {
     welcome: Welcome,
-    /// What the peer has really committed.
-    history: History,
-    /// The highest index that the peer has really seen on the disk of the member that dialled.
-    seen: LogIndex,
+    knowledge: Option<Knowledge>,
+}
+
+fn is_raft(outgoing: &Outgoing) -> bool {
+    matches!(outgoing, Outgoing::Raft(..) | Outgoing::Stamped(..))
 }
 
 impl Cluster<'_> {
-    pub(super) fn open_links(&mut self, at: usize) {
-        for peer in (0..self.members.len()).filter(|peer| *peer != at) {
+    pub(super) fn begin_pings(&mut self, at: usize) {
+        self.schedule_link(at, (1, 250_000), LinkEvent::Ping);
+    }
+
+    /// Dials the members whose records are new.
+    pub(super) fn update_links(&mut self, at: usize) {
+        let process = self.members[at].process();
+        let removed = &process.node.driver.raft().membership().removed;
+        let records = process.node.state.cluster.members.keys();
+        let peers = records.filter(|it| **it != id(at) && !removed.contains(it));
+        let new = peers
+            .map(|it| number(*it))
+            .filter(|it| !process.links[*it].is_wanted);
+        for peer in Vec::from_iter(new) {
+            let link = self.link(at, peer);
+            (link.is_wanted, link.unknown_caller) = (true, None);
             self.schedule_link(at, (100, 100_000), LinkEvent::Dial(peer));
         }
-        self.schedule_link(at, (1, 250_000), LinkEvent::Ping);
+    }
+
+    /// The messages that are under way still arrive.
+    pub(super) fn close_links_to_removed(&mut self, at: usize) {
+        let process = self.members[at].process();
+        for peer in &process.node.driver.raft().membership().removed {
+            let link = &mut process.links[number(*peer)];
+            (link.is_wanted, link.connected_at, link.unknown_caller) = (false, None, None);
+        }
+    }
+
+    pub(super) fn is_cut(&self, one: usize, other: usize) -> bool {
+        self.cuts.contains(&(one.min(other), one.max(other)))
     }
 
     pub(super) fn cut(&mut self, one: usize, other: usize) {
         if one != other && self.cuts.insert((one.min(other), one.max(other))) {
             self.print(format_args!("{} can't reach {}", id(one), id(other)));
-            self.break_link(one, other);
-            self.break_link(other, one);
+            for (from, to) in [(one, other), (other, one)] {
+                self.break_link(from, to);
+                self.end_contact(from, to);
+            }
         }
     }
 
@@ -106,6 +146,7 @@ impl Cluster<'_> {
 
     pub(super) fn on_link_event(&mut self, at: usize, event: LinkEvent) -> Checked {
         match event {
+            LinkEvent::Dial(to) | LinkEvent::Answer(to, ..) if !self.link(at, to).is_wanted => {}
             LinkEvent::Dial(to) => self.dial(at, to)?,
             LinkEvent::Answer(to, stream, answer) if self.is_open(at, to, stream) => {
                 self.on_answer(at, to, &answer)?;
@@ -120,8 +161,16 @@ impl Cluster<'_> {
             LinkEvent::Message(from, stream, outgoing, theirs)
                 if self.is_open(from, at, stream) =>
             {
-                let input = outgoing.into_input(id(from), stream);
-                self.receive(at, input, theirs)?;
+                self.on_frame(at, from, stream, *outgoing, theirs)?;
+            }
+            LinkEvent::Notice(from, stream, outgoing, theirs) if self.is_open(at, from, stream) => {
+                self.receive(at, outgoing.into_input(id(from), stream), theirs)?;
+            }
+            LinkEvent::Removed(by) => {
+                if self.input(at, Input::RemovalClaimed(id(by)))? == Response::Removed {
+                    self.tally.count(Occurrence::ToldOfRemoval);
+                    self.exit_as_removed(at);
+                }
             }
             LinkEvent::Snapshot(to, sending) => {
                 let last = self.deliver_snapshot(at, to, &sending)?;
@@ -129,53 +178,66 @@ impl Cluster<'_> {
                 drop(sending);
                 self.input(at, Input::SnapshotSent(id(to), last))?;
             }
-            LinkEvent::Answer(..) | LinkEvent::Message(..) => {}
+            LinkEvent::Answer(..) | LinkEvent::Message(..) | LinkEvent::Notice(..) => {}
         }
         Ok(())
     }
 
     fn dial(&mut self, from: usize, to: usize) -> Checked {
-        let is_cut = self.cuts.contains(&(from.min(to), from.max(to)));
-        if is_cut || self.members[to].process.is_none() {
+        let is_cut = self.is_cut(from, to);
+        let is_down = self.members[to].live().is_none();
+        if is_cut || is_down || self.refuses_as_removed(to, from) {
             self.schedule_link(from, (90_000, 110_000), LinkEvent::Dial(to));
-            if !is_cut {
+            if is_down && !is_cut {
                 self.input(from, Input::ConnectionRefused(id(to)))?;
             }
             return Ok(());
         }
         let stream = self.next_number();
-        let response = self.input(to, Input::StreamOpened(id(from), stream))?;
-        let sender = self.members[from].process();
-        let hello = sender.handshakes.hello(&sender.node.driver);
-        let peer = self.members[to].process();
+        if let Some(knowledge) = self.knowledge(from, to) {
+            self.on_reached(to, from, knowledge);
+        }
         let answer = Box::new(Answer {
-            welcome: peer.handshakes.welcome(&peer.node.driver, hello, &response),
-            seen: peer.links[from].seen,
-            history: self.members[to].volume.committed,
+            welcome: self.accept(from, to, stream)?,
+            knowledge: self.knowledge(to, from),
         });
         self.link(from, to).stream = Some(stream);
         self.schedule_link(from, (300, 20_000), LinkEvent::Answer(to, stream, answer));
         Ok(())
     }
 
-    fn on_answer(&mut self, at: usize, peer: usize, answer: &Answer) -> Checked {
-        let handshakes = &self.members[at].process().handshakes;
-        for input in handshakes.on_welcome::<super::Call>(&answer.welcome) {
-            if matches!(input, Input::Witnessed(..)) {
-                self.expect_rollback_noticed(at, answer);
-            } else if matches!(input, Input::Connected(..)) {
-                self.link(at, peer).connected_at = Some(self.now);
-            }
-            self.input(at, input)?;
+    /// If a member knows that a caller was removed, it says so and ends the caller's stream.
+    fn refuses_as_removed(&mut self, at: usize, caller: usize) -> bool {
+        let raft = self.members[at].process().node.driver.raft();
+        let is_removed = raft.membership().removed.contains(&id(caller));
+        if is_removed {
+            self.schedule_link(caller, (300, 20_000), LinkEvent::Removed(at));
+            self.break_link(caller, at);
         }
-        Ok(())
+        is_removed
+    }
+
+    fn on_answer(&mut self, at: usize, peer: usize, answer: &Answer) -> Checked {
+        if let Some(knowledge) = answer.knowledge {
+            self.on_reached(at, peer, knowledge);
+            self.expect_rollback_noticed(at, knowledge);
+        }
+        self.on_welcome(at, peer, &answer.welcome)
+    }
+
+    pub(super) fn on_connected(&mut self, at: usize, peer: usize) {
+        self.link(at, peer).connected_at = Some(self.now);
     }
 
     /// Schedules a check if the peer has seen more entries than the member had at its start.
-    fn expect_rollback_noticed(&mut self, at: usize, answer: &Answer) {
+    fn expect_rollback_noticed(&mut self, at: usize, theirs: Knowledge) {
         // Between two histories, the quarantine takes the place of this rule.
-        let differ = (self.histories).differ(self.members[at].volume.committed, answer.history);
-        if answer.seen > self.members[at].process().started_with && !differ {
+        let differ = (self.histories).differ(self.members[at].volume.committed, theirs.committed);
+        let process = self.members[at].process();
+        if self.histories.end(theirs.seen).index > process.started_with
+            && theirs.seen_in != process.number
+            && !differ
+        {
             self.tally.count(Occurrence::RollbackWitnessed);
             self.schedule(at, (300_000, 300_001), ProcessEvent::CheckRollbackNoticed);
         }
@@ -185,21 +247,16 @@ impl Cluster<'_> {
         self.schedule_link(at, (249_000, 251_000), LinkEvent::Ping);
         for to in self.running() {
             let link = *self.link(at, to);
-            if link.stream.and(link.connected_at).is_none() {
+            if link.stream.and(link.connected_at).is_none() || self.refuses_as_removed(to, at) {
                 continue;
             }
-            let peer = &mut self.members[to];
-            let (committed, durable) = (peer.volume.committed, &peer.volume.disk.expected.durable);
-            let committed = self.histories.up_to(committed, durable.last().index);
-            let end = self.histories.end(committed);
-            // After a discard, the disk may have other entries with the same IDs.
-            let end = Some(end).filter(|end| durable.holds(*end));
-            let peer = peer.process();
-            let seen = (end.unwrap_or_default().index).min(peer.node.driver.raft().durable_index());
-            let pong = peer.handshakes.pong(&peer.node.driver);
-            self.members[at].process().handshakes.witness(id(to), pong);
-            let link = self.link(at, to);
-            link.seen = link.seen.max(seen);
+            self.answer_ping(at, to);
+            let held = self.held_by(to);
+            if self.histories.end(held).index >= self.histories.end(link.seen).index {
+                let process = self.members[to].process().number;
+                let link = self.link(at, to);
+                (link.seen, link.seen_in) = (held, process);
+            }
         }
     }
 
@@ -207,21 +264,55 @@ impl Cluster<'_> {
         if let Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) = &outgoing {
             self.check_sent(from, message)?;
         }
-        let link = *self.link(from, to);
-        if link.connected_at.is_none() {
+        let (link, committed) = (*self.link(from, to), self.members[from].volume.committed);
+        let lane = outgoing.lane();
+        let (lane, event) = if link.connected_at.is_some() {
+            let Some(stream) = link.stream else {
+                return Ok(());
+            };
+            (
+                lane,
+                LinkEvent::Message(from, stream, Box::new(outgoing), committed),
+            )
+        } else if let Some(stream) = link.unknown_caller.filter(|_| is_raft(&outgoing)) {
+            (
+                Lane::Data,
+                LinkEvent::Notice(from, stream, Box::new(outgoing), committed),
+            )
+        } else {
             let refusal = outgoing.input_if_unsent(id(to));
             return refusal.map_or(Ok(()), |input| self.step(from, input).map(drop));
-        }
-        if let Some(stream) = link.stream {
-            let (min, max) = self.usually((300, 1_000), (5_000, 60_000));
-            let due = self.now + micros(&mut self.rng, min, max);
-            let arrival = &mut self.link(from, to).arrivals[outgoing.lane() as usize];
-            *arrival = due.max(*arrival);
-            let (due, committed) = (*arrival, self.members[from].volume.committed);
-            let event = LinkEvent::Message(from, stream, Box::new(outgoing), committed);
-            self.schedule_at(to, due, ProcessEvent::Link(event));
-        }
+        };
+        let (min, max) = self.usually((300, 1_000), (5_000, 60_000));
+        let due = self.now + micros(&mut self.rng, min, max);
+        let arrival = &mut self.link(from, to).arrivals[lane as usize];
+        *arrival = due.max(*arrival);
+        let due = *arrival;
+        self.schedule_at(to, due, ProcessEvent::Link(event));
         Ok(())
+    }
+
+    /// Of a caller that is no known member, only Raft's messages, commands and refusals count.
+    fn on_frame(
+        &mut self,
+        at: usize,
+        from: usize,
+        stream: u64,
+        outgoing: Outgoing,
+        theirs: History,
+    ) -> Checked {
+        if self.refuses_as_removed(at, from) {
+            return Ok(());
+        }
+        let raft = self.members[at].process().node.driver.raft();
+        if !raft.membership().contains(id(from)) {
+            if is_raft(&outgoing) {
+                self.link(at, from).unknown_caller = Some(stream);
+            } else if !matches!(outgoing, Outgoing::Command(..) | Outgoing::Refusal(..)) {
+                return Ok(());
+            }
+        }
+        self.receive(at, outgoing.into_input(id(from), stream), theirs)
     }
 
     /// Passes a message to a driver. Its sender has committed the history `theirs`.
@@ -268,7 +359,8 @@ impl Cluster<'_> {
         to: usize,
         sending: &Sending,
     ) -> Checked<Option<LogId>> {
-        let is_broken = self.link(from, to).stream.is_none();
+        let link = *self.link(from, to);
+        let is_broken = link.stream.is_none() || !link.is_wanted;
         if is_broken || self.members[to].process().node.received.is_some() {
             return Ok(None);
         }

@@ -1,14 +1,16 @@
 //! A member's volume and its process.
 
+use bytes::Bytes;
 use fastrand::Rng;
 use raftery_driver::{Clients, Divergence};
-use raftery_raft::{Instant, LogIndex, PROMISE_MAX, RaftConfig};
+use raftery_raft::{Instant, LogIndex, PROMISE_MAX, RaftConfig, RecoveredState, Term};
 use raftery_state::{Leadership, MemberRecord};
 
 use super::history::History;
 use super::links::Link;
+use super::losses::Contact;
 use super::{
-    Checked, Cluster, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
+    Checked, Cluster, ELECTION_TIMEOUT, Event, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
     disk_violation, id,
 };
 use crate::disk::{Disk, Started, bootstrap_log};
@@ -17,6 +19,9 @@ use crate::inputs::InputCounts;
 use crate::key::Key;
 use crate::member::Patient;
 use crate::node::Node;
+
+/// The most members that a run creates.
+pub(super) const MEMBERS_MAX: usize = 12;
 
 /// A client's read or write.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +56,12 @@ pub(super) struct Volume {
     pub(super) committed: History,
     /// Whether this volume stems from a restore.
     pub(super) was_restored: bool,
+    /// What the volume that the last restore has replaced had committed.
+    pub(super) replaced: History,
+    /// Whether its files are recognisable as copies, and the member has not yet caught up with a leader.
+    pub(super) is_copy: bool,
+    /// The histories that the member had held, as peers have proven since the restore.
+    pub(super) proven: Vec<History>,
     pub(super) has_rot: bool,
 }
 
@@ -59,6 +70,7 @@ impl Volume {
         Self {
             disk: self.disk.copy(rng),
             was_restored: true,
+            proven: Vec::new(),
             ..*self
         }
     }
@@ -69,6 +81,8 @@ pub(super) struct Member {
     /// Its snapshots, oldest first.
     pub(super) copies: Vec<Volume>,
     pub(super) process: Option<Box<Process>>,
+    /// Whether it never runs again.
+    pub(super) is_gone: bool,
 }
 
 /// Everything that a crash loses.
@@ -96,6 +110,13 @@ pub(super) struct Process {
     /// Whether the next entry needs a lost value.
     pub(super) is_stalled: bool,
     pub(super) last_response: Option<Response>,
+    /// Whether it has learned of its removal, and only waits until its last messages are sent.
+    pub(super) is_exiting: bool,
+    pub(super) contacts: Vec<Contact>,
+    /// The members with recognisable copies that have voted for it, and in which terms.
+    pub(super) votes_of_copies: Vec<(Term, usize)>,
+    /// The last term in which it has led.
+    pub(super) led_in: Term,
 }
 
 impl Member {
@@ -103,36 +124,55 @@ impl Member {
         self.process.as_ref().is_some_and(|it| it.number == number)
     }
 
+    /// Returns the process, unless the member is down or exiting.
+    pub(super) fn live(&self) -> Option<&Process> {
+        self.process.as_deref().filter(|it| !it.is_exiting)
+    }
+
     pub(super) fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("it runs")
     }
 }
 
+pub(super) fn record_of(at: usize) -> Bytes {
+    let record = MemberRecord {
+        peer_urls: vec![format!("http://member-{at}:2380")],
+        ..MemberRecord::default()
+    };
+    record.encode().expect("records always encode")
+}
+
 impl Cluster<'_> {
+    /// Starts the first members, and the clients.
     pub(super) fn bootstrap(&mut self, size: usize) -> Checked {
-        let record = |at| {
-            let record = MemberRecord {
-                peer_urls: vec![format!("http://member-{at}:2380")],
-                ..MemberRecord::default()
-            };
-            (id(at), record.encode().expect("records always encode"))
-        };
-        let first = bootstrap_log((0..size).map(record));
-        for at in 0..size {
-            let volume = Volume {
-                disk: Disk::create(self.rng.u64(..), id(at), &first).map_err(disk_violation)?,
-                quarantine: None,
-                committed: History::default(),
-                was_restored: false,
-                has_rot: false,
-            };
-            self.members.push(Member {
-                volume,
-                copies: Vec::new(),
-                process: None,
-            });
+        let first = bootstrap_log((0..size).map(|at| (id(at), record_of(at))));
+        for _ in 0..size {
+            self.create_member(&first)?;
         }
+        self.queue.put(self.now, Event::Request);
         (0..size).try_for_each(|at| self.start(at))
+    }
+
+    /// Creates a volume with this log, and returns the number of its member.
+    pub(super) fn create_member(&mut self, log: &RecoveredState) -> Checked<usize> {
+        let at = self.members.len();
+        let volume = Volume {
+            disk: Disk::create(self.rng.u64(..), id(at), log).map_err(disk_violation)?,
+            quarantine: None,
+            committed: History::default(),
+            was_restored: false,
+            replaced: History::default(),
+            is_copy: false,
+            proven: Vec::new(),
+            has_rot: false,
+        };
+        self.members.push(Member {
+            volume,
+            copies: Vec::new(),
+            process: None,
+            is_gone: false,
+        });
+        Ok(at)
     }
 
     /// Starts a member, unless it is running.
@@ -140,7 +180,7 @@ impl Cluster<'_> {
         if self.members[at].process.is_some() {
             return Ok(());
         }
-        let (now, number, size) = (self.now, self.next_number(), self.members.len());
+        let (now, number) = (self.now, self.next_number());
         let volume = &mut self.members[at].volume;
         let is_restart = volume.committed != History::default();
         let Started {
@@ -168,7 +208,7 @@ impl Cluster<'_> {
             received_history: History::default(),
             turn_at: None,
             is_disk_hanging: false,
-            links: vec![Link::default(); size],
+            links: vec![Link::default(); MEMBERS_MAX],
             marks,
             started_with: last.index,
             is_quarantined: quarantine.is_some(),
@@ -177,6 +217,10 @@ impl Cluster<'_> {
             is_accused: hard_state.is_rolled_back,
             is_stalled: false,
             last_response: None,
+            is_exiting: false,
+            contacts: Vec::new(),
+            votes_of_copies: Vec::new(),
+            led_in: Term(0),
         }));
         self.print(format_args!(
             "{} starts with a log up to {last}, {applied} applied, and {hard_state:?}",
@@ -186,9 +230,16 @@ impl Cluster<'_> {
             self.tally.count(Occurrence::QuarantinedStart);
         }
         self.schedule(at, (1_000, 50_000), ProcessEvent::Maintain);
-        self.open_links(at);
+        self.begin_pings(at);
         self.follow_commits(at)?;
         self.end_turn(at)
+    }
+
+    /// A member that has learned of its removal takes no more turns.
+    pub(super) fn exit_as_removed(&mut self, at: usize) {
+        self.members[at].process().is_exiting = true;
+        self.print(format_args!("{} exits, because it was removed", id(at)));
+        self.schedule(at, (70_000, 100_000), ProcessEvent::Crash);
     }
 
     /// Cuts the power of a member, unless it is down.

@@ -21,7 +21,7 @@ const ALL_RESTORED_RESUME: &str = "a restore of all volumes needs no help";
 const ROLLBACK_NOTICED: &str = "a witnessed rollback is noticed";
 const VALUES_ARE_RIGHT: &str = "served values match the history";
 pub(super) const PROGRESS: &str = "a majority with one history makes progress";
-pub(super) const VOTES_RETURN: &str = "every member that is not quarantined votes again";
+const NO_HARM: &str = "without a restore, nobody loses a vote or is quarantined";
 
 /// What the faults so far allow the members to promise.
 #[derive(Debug)]
@@ -34,6 +34,12 @@ pub(super) struct Promises {
     pub(super) restored_at: Instant,
     /// The lowest term of a last entry on a restored volume.
     pub(super) restored_term: Option<Term>,
+    /// What the volumes that restores have replaced had committed.
+    pub(super) replaced: Vec<History>,
+    /// Whether a volume has gone back without becoming recognisable as a copy.
+    pub(super) has_rollback_in_place: bool,
+    /// Whether members have committed different entries in one place.
+    pub(super) has_forked: bool,
     /// The highest term that began without a mark.
     unmarked_term: Term,
     marks: BTreeMap<Term, Vec<Leadership>>,
@@ -48,6 +54,9 @@ impl Default for Promises {
             must_stay_whole: true,
             restored_at: Instant::default(),
             restored_term: None,
+            replaced: Vec::new(),
+            has_rollback_in_place: false,
+            has_forked: false,
             unmarked_term: Term(0),
             marks: BTreeMap::new(),
             newest_response: Default::default(),
@@ -94,8 +103,16 @@ impl Cluster<'_> {
 
     /// Records the entries that a member has committed since the last call.
     pub(super) fn follow_commits(&mut self, at: usize) -> Checked {
+        let process = self.members[at].process();
+        if let Some(last) = process.node.driver.raft().last_id_if_leader()
+            && std::mem::replace(&mut process.led_in, last.term) != last.term
+        {
+            self.check_election(at, last.term)?;
+        }
         let member = &mut self.members[at];
         let raft = member.process.as_ref().expect("it runs").node.driver.raft();
+        member.volume.is_copy &=
+            raft.known_leader().is_none() || raft.commit_id().term < raft.term();
         let committed = &mut member.volume.committed;
         let entries = raft.entries_after(self.histories.end(*committed).index);
         for entry in entries.take_while(|entry| entry.id.index <= raft.commit()) {
@@ -106,6 +123,7 @@ impl Cluster<'_> {
             }
             if continuation == Continuation::Fork {
                 self.tally.count(Occurrence::Fork);
+                self.promises.has_forked = true;
             }
             let is_mixed = continuation == Continuation::Mixture && self.promises.can_compare();
             require(!is_mixed, NO_MIXTURE, || {
@@ -172,8 +190,12 @@ impl Cluster<'_> {
             ended: self.now,
             history,
         };
-        match process.last_response.replace(response) {
-            Some(before) if promises.can_compare() => self.check_one_history(at, before, response),
+        let before = process.last_response.replace(response);
+        self.check_contacts(at, call, history)?;
+        match before {
+            Some(before) if self.promises.can_compare() => {
+                self.check_one_history(at, before, response)
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -211,6 +233,9 @@ impl Cluster<'_> {
     }
 
     pub(super) fn check_sent(&mut self, at: usize, message: &PeerMessage) -> Checked {
+        if message.body == (MessageBody::VoteResponse { granted: true }) {
+            self.on_voted(at, message.to, message.term);
+        }
         let takes_part = !matches!(
             message.body,
             MessageBody::PreVoteResponse { granted: false }
@@ -228,6 +253,7 @@ impl Cluster<'_> {
         let what = format!("{} is quarantined: {proof:?}", id(at));
         self.print(format_args!("{what}"));
         let differ = (self.histories).differ(self.members[at].volume.committed, theirs);
+        require(!self.promises.replaced.is_empty(), NO_HARM, || what.clone())?;
         require(differ, NO_FALSE_QUARANTINE, || what.clone())?;
         require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
     }
@@ -246,12 +272,23 @@ impl Cluster<'_> {
         let what = format!("{} loses its vote: {evidence:?}", id(at));
         self.print(format_args!("{what}"));
         self.tally.count(Occurrence::VoteLost);
+        require(!self.promises.replaced.is_empty(), NO_HARM, || what.clone())?;
         require(was_restored, NO_FALSE_ROLLBACK, || what.clone())?;
         require(
             is_accused || !self.promises.must_stay_whole,
             ALL_RESTORED_RESUME,
             || what,
         )
+    }
+
+    fn on_vote_regained(&mut self, at: usize) {
+        let process = self.members[at].process();
+        (process.has_lost_vote, process.has_regained_vote) = (false, true);
+        self.print(format_args!("{} votes again", id(at)));
+        self.tally.count(match self.leader() {
+            Some(_) => Occurrence::VoteRegained,
+            None => Occurrence::VoteRegainedWithoutLeader,
+        });
     }
 
     /// Called a while after a member has met a peer that had seen more committed entries on its disk.
@@ -261,74 +298,6 @@ impl Cluster<'_> {
             process.has_lost_vote || process.has_regained_vote || process.is_disk_hanging;
         require(is_noticed, ROLLBACK_NOTICED, || {
             format!("{} still votes", id(at))
-        })
-    }
-
-    /// Returns true if a request that began after `since` has a response, and every member that isn't quarantined has
-    /// its history. All members must be running.
-    pub(super) fn has_recovered(&self, since: Instant) -> bool {
-        let (began, history) = self.promises.newest_response;
-        let has_it = |at: usize| {
-            self.histories
-                .contains(self.members[at].volume.committed, history)
-        };
-        began > since
-            && (self.members.iter().enumerate()).all(|(at, member)| {
-                let process = member.process.as_ref().expect("it runs");
-                process.is_quarantined || has_it(at)
-            })
-    }
-
-    /// Returns true if only quarantined members lack their vote. All members must be running.
-    pub(super) fn all_vote(&self) -> bool {
-        let mut processes = self.members.iter().flat_map(|it| &it.process);
-        processes.all(|it| it.is_quarantined || !it.node.driver.raft().is_rolled_back())
-    }
-
-    /// Returns true if the members need no person to elect a leader: one of them has all committed entries of a
-    /// majority of voters, and no member without a vote has more. A voter doesn't count if its uncommitted entries
-    /// look newer than the candidate's committed ones, and contradict them. Nor does one that is
-    /// also behind a voter with another, later history: it supports only the newest copy. Members without a vote
-    /// count if all members can follow the one with the newest log. All members must be running.
-    pub(super) fn can_recover(&self) -> bool {
-        self.can_elect(false) || self.can_elect(true)
-    }
-
-    fn can_elect(&self, readmits: bool) -> bool {
-        let members = self.members.iter().filter_map(|member| {
-            let process = member.process.as_deref().expect("it runs");
-            (!process.is_quarantined).then_some((member.volume.committed, process))
-        });
-        let (voters, others): (Vec<_>, Vec<_>) =
-            members.partition(|(_, it)| readmits || !it.has_lost_vote);
-        voters.iter().any(|(history, candidate)| {
-            let (end, last) = (
-                self.histories.end(*history),
-                candidate.node.driver.raft().last_id(),
-            );
-            let supporters = voters.iter().filter(|(other, voter)| {
-                let log = voter.node.driver.raft();
-                // Equal terms prove nothing if the term has had two leaders.
-                let is_rival = |mark: &Leadership| {
-                    let mut own = candidate.node.state.cluster.leaderships.iter();
-                    own.any(|it| it.at().term == mark.at().term && it != mark)
-                };
-                let agrees = other == history
-                    || (log.term_at(end.index) == Some(end.term)
-                        && !voter.marks.iter().any(is_rival));
-                let is_drawn_away = voters.iter().any(|(rival, _)| {
-                    self.histories.differ(*rival, *history)
-                        && self.histories.contains(*rival, *other)
-                        && self.histories.end(*rival) > last
-                });
-                self.histories.contains(*history, *other)
-                    && ((agrees && !readmits) || log.last_id() <= last)
-                    && !is_drawn_away
-            });
-            let supporters = supporters.count();
-            supporters > self.members.len() / 2
-                && (!readmits || supporters == voters.len())
-                && (others.iter()).all(|(other, _)| self.histories.contains(*history, *other))
         })
     }
 }

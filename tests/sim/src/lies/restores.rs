@@ -3,28 +3,36 @@
 use std::time::Duration;
 
 use raftery_driver::Input;
-use raftery_raft::LogIndex;
+use raftery_raft::Term;
 use raftery_state::ClusterVersion;
 
+use super::changes::VOTERS_MAX;
 use super::history::History;
-use super::properties::{PROGRESS, VOTES_RETURN, require};
-use super::{Checked, Cluster, Event, Occurrence, id};
+use super::properties::PROGRESS;
+use super::{Checked, Cluster, Occurrence, id, number};
 
-/// The members must agree within this time after all faults have ended.
-const RECOVERY_MAX: Duration = Duration::from_secs(20);
-/// If no majority can elect a leader, they are watched for this time. It includes their wait for each other.
-const STANDSTILL_TIME: Duration = Duration::from_secs(3);
 const ELECTION_MAX: Duration = Duration::from_secs(3);
+
+/// The way in which a volume goes back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Restore {
+    /// The block device goes back to a snapshot. That looks like a power failure.
+    InPlace,
+    /// The files are copied, so their inodes are new.
+    Files,
+}
 
 impl Cluster<'_> {
     pub(super) fn run_phases(&mut self) -> Checked {
+        self.has_changes = self.rng.bool();
         let (size, kind) = match self.rng.u8(0..3) {
+            0 if self.has_changes => (1, Occurrence::SoleMember),
+            _ if self.has_changes => (self.rng.usize(2..=VOTERS_MAX), Occurrence::ChangingMembers),
             0 => (5, Occurrence::FiveMembers),
             _ => (3, Occurrence::ThreeMembers),
         };
         self.tally.count(kind);
         self.bootstrap(size)?;
-        self.queue.put(self.now, Event::Request);
         let marks = ClusterVersion::MARKS_LEADERSHIPS;
         if self.rng.u8(0..4) == 0 {
             self.raise_version(ClusterVersion(marks.0 - 1))?;
@@ -32,15 +40,20 @@ impl Cluster<'_> {
             self.tally.count(Occurrence::Upgrade);
         }
         self.raise_version(ClusterVersion::HIGHEST)?;
+        if self.has_changes && self.rng.u8(0..6) == 0 {
+            return self.run_without_restore();
+        }
         let mut agree = true;
         for round in 0..self.rng.u8(1..=3) {
             self.run_with_faults()?;
             // Later rounds may restore copies of an abandoned history, for which less is promised.
-            match self.rng.u8(if round == 0 { 0..8 } else { 4..8 }) {
+            match self.rng.u8(if round == 0 { 0..9 } else { 4..9 }) {
                 0 => self.restore_while_all_are_down()?,
+                _ if self.everybody().len() == 1 => self.restore_anyhow()?,
                 1 => self.restore_beside_lagging_members()?,
                 2 | 3 => self.restore_beside_intact_member()?,
                 4 | 5 => self.restore_anyhow()?,
+                6 => self.restore_all_holders()?,
                 _ => self.repeat_a_term()?,
             }
             agree = self.recover()?;
@@ -50,6 +63,9 @@ impl Cluster<'_> {
             }
             self.tally.count(Occurrence::Recovered);
         }
+        if self.has_changes {
+            return Ok(());
+        }
         if self.rng.u8(0..3) == 0 {
             self.run_with_rot()?;
         } else if agree {
@@ -58,14 +74,16 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    fn raise_version(&mut self, version: ClusterVersion) -> Checked {
+    pub(super) fn raise_version(&mut self, version: ClusterVersion) -> Checked {
         let has_risen = |cluster: &Self| {
             let mut running = cluster.members.iter().flat_map(|it| &it.process);
             running.all(|it| it.node.state.cluster.settings.cluster_version >= version)
         };
         for _ in 0..100 {
             if let Some(leader) = self.leader() {
-                self.input(leader, Input::RaiseClusterVersion(version, LogIndex(1)))?;
+                let raft = self.members[leader].process().node.driver.raft();
+                let members = raft.membership().index;
+                self.input(leader, Input::RaiseClusterVersion(version, members))?;
             }
             if self.run_until(Duration::from_millis(200), has_risen)? {
                 return Ok(());
@@ -81,7 +99,7 @@ impl Cluster<'_> {
     fn run_with_faults(&mut self) -> Checked {
         self.run_for(50, 300)?;
         self.copy_volumes(&self.everybody());
-        for _ in 0..self.rng.u8(0..4) {
+        for _ in 0..self.rng.u8(0..4) + u8::from(self.has_changes) {
             let at = self.victim();
             match self.rng.u8(0..4) {
                 0 => self.crash(at),
@@ -89,13 +107,65 @@ impl Cluster<'_> {
                 2 => self.transfer_leadership(None)?,
                 _ => {}
             }
+            if self.has_changes && self.rng.u8(0..4) == 0 {
+                self.change_members()?;
+            }
             self.run_for(1, 600)?;
             let some = self.some_members();
             self.copy_volumes(&some);
             self.end_faults()?;
+            if self.has_changes && self.rng.u8(0..4) > 0 {
+                self.change_members()?;
+            }
             self.run_for(1, 400)?;
         }
         Ok(())
+    }
+
+    /// Members restart, lose power all at once and die for good. None of that may look like a restore.
+    fn run_without_restore(&mut self) -> Checked {
+        self.tally.count(Occurrence::NoRestore);
+        for _ in 0..self.rng.u8(1..=3) {
+            self.run_with_faults()?;
+            let victim = self.victim();
+            self.lose_for_good(victim)?;
+            let failed = match self.rng.bool() {
+                true => self.everybody(),
+                false => self.some_members(),
+            };
+            for at in &failed {
+                self.crash(*at);
+            }
+            for at in failed {
+                self.run_for(0, 700)?;
+                self.start(at)?;
+            }
+            self.recover()?;
+        }
+        Ok(())
+    }
+
+    /// One member hears all others except the leader, so it sees that they hold entries which it lacks. They all get
+    /// old volumes.
+    fn restore_all_holders(&mut self) -> Checked {
+        let (leader, mut restored) = (self.victim_or_leader(true), self.everybody());
+        restored.retain(|at| *at != leader);
+        let witness = restored.swap_remove(self.rng.usize(0..restored.len()));
+        restored.push(leader);
+        self.cut(leader, witness);
+        self.run_for(300, 1_000)?;
+        for at in &restored {
+            self.crash(*at);
+        }
+        if self.rng.bool() {
+            self.end_partitions();
+        }
+        self.restore_unnoticed(&restored)
+    }
+
+    /// An old copy can't wait for voters that it doesn't know, so this is promised only for a fixed membership.
+    fn promise_to_keep(&mut self, history: History) {
+        self.promises.must_keep = Some(history).filter(|_| !self.has_changes);
     }
 
     /// All members stop, get volumes of any age, and start while they still wait for each other. The newest copy must
@@ -113,7 +183,7 @@ impl Cluster<'_> {
             _ => Occurrence::MajorityBesideRestarted,
         });
         self.restore(&everybody[intact..]);
-        self.promises.must_keep = Some(History::default());
+        self.promise_to_keep(History::default());
         self.rng.shuffle(&mut everybody);
         // Copies that were taken far apart know starts that the others have forgotten.
         let are_far_apart = self.rng.bool();
@@ -150,7 +220,9 @@ impl Cluster<'_> {
         self.end_partitions();
         self.restore(&current[..1]);
         self.start_restored(current[0])?;
-        self.accuse(current[0])?;
+        if self.members[current[0]].volume.was_restored {
+            self.accuse(current[0])?;
+        }
         for at in &current[1..] {
             self.run_for(0, 3_000)?;
             self.start(*at)?;
@@ -197,7 +269,7 @@ impl Cluster<'_> {
         }
         self.restore(&restored);
         self.promises.must_stay_whole = false;
-        self.promises.must_keep = Some(self.members[intact].volume.committed);
+        self.promise_to_keep(self.members[intact].volume.committed);
         for at in restored {
             self.start_restored(at)?;
             self.run_for(0, 200)?;
@@ -253,7 +325,9 @@ impl Cluster<'_> {
         }
         self.isolate(hidden);
         for _ in 0..self.rng.u8(0..60) {
-            self.write(hidden)?;
+            if self.members[hidden].live().is_some() {
+                self.write(hidden)?;
+            }
         }
         self.run_for(0, 50)?;
         let restored = Vec::from_iter(everybody.into_iter().filter(|at| *at != hidden));
@@ -306,44 +380,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Ends all faults. Returns true if the members agree again, and false if they need a person for that.
-    fn recover(&mut self) -> Checked<bool> {
-        self.end_faults()?;
-        let since = self.now;
-        while !self.run_until(STANDSTILL_TIME, |it| it.has_recovered(since))? {
-            let must_recover = self.promises.must_stay_whole
-                || (self.promises.can_compare() && self.can_recover());
-            if !must_recover {
-                return Ok(false);
-            }
-            if self.now.since(since) >= RECOVERY_MAX {
-                return Err((
-                    PROGRESS,
-                    "the members don't agree long after all faults ended".into(),
-                ));
-            }
-        }
-        let all_vote = self.run_until(RECOVERY_MAX, Self::all_vote)?;
-        require(
-            all_vote || !self.promises.can_compare(),
-            VOTES_RETURN,
-            || "a member lacks its vote long after the cluster has recovered".into(),
-        )?;
-        Ok(true)
-    }
-
-    fn end_faults(&mut self) -> Checked {
-        self.end_partitions();
-        for at in self.everybody() {
-            if (self.members[at].process.as_ref()).is_some_and(|it| it.is_disk_hanging) {
-                self.crash(at);
-            }
-            self.start(at)?;
-        }
-        Ok(())
-    }
-
-    fn copy_volumes(&mut self, members: &[usize]) {
+    pub(super) fn copy_volumes(&mut self, members: &[usize]) {
         for at in members {
             let member = &mut self.members[*at];
             member.copies.push(member.volume.copy(&mut self.rng));
@@ -351,24 +388,61 @@ impl Cluster<'_> {
         }
     }
 
-    /// Replaces the volumes of members that are down by random copies.
+    /// Replaces the volumes of members that are down by random copies, usually all in the same way.
     fn restore(&mut self, members: &[usize]) {
-        for at in members {
-            let member = &mut self.members[*at];
-            let copy = self.rng.choice(&member.copies).expect("each has a copy");
-            member.volume = copy.copy(&mut self.rng);
-            self.print(format_args!("the volume of {} is restored", id(*at)));
-            self.tally.count(Occurrence::Restore);
-        }
-        self.promises.restored_at = self.now;
+        let (first, second) = match self.rng.u8(0..5) {
+            0 | 1 => (Restore::InPlace, Restore::InPlace),
+            2 | 3 => (Restore::Files, Restore::Files),
+            _ => (Restore::InPlace, Restore::Files),
+        };
+        let (some, others) = members.split_at(self.rng.usize(0..=members.len()));
+        self.restore_as(some, first);
+        self.restore_as(others, second);
     }
 
-    fn start_restored(&mut self, at: usize) -> Checked {
+    /// A member that is too new to have a copy keeps its volume.
+    pub(super) fn restore_as(&mut self, members: &[usize], how: Restore) {
+        for at in members {
+            let member = &mut self.members[*at];
+            let Some(copy) = self.rng.choice(&member.copies) else {
+                continue;
+            };
+            let replaced = member.volume.committed;
+            member.volume = copy.copy(&mut self.rng);
+            member.volume.replaced = replaced;
+            member.volume.is_copy |= how == Restore::Files;
+            self.promises.has_rollback_in_place |= !member.volume.is_copy;
+            self.promises.replaced.push(replaced);
+            let [old, new] =
+                [member.volume.committed, replaced].map(|it| self.histories.membership(it));
+            if old.voters != new.voters {
+                self.tally.count(Occurrence::RestoreBeforeChange);
+            }
+            self.print(format_args!(
+                "the volume of {} is restored: {how:?}",
+                id(*at)
+            ));
+            self.tally.count(match how {
+                Restore::InPlace => Occurrence::Restore,
+                Restore::Files => Occurrence::RestoreOfFiles,
+            });
+        }
+        self.promises.restored_at = self.now;
+        if self.has_changes {
+            (self.promises.must_keep, self.promises.must_stay_whole) = (None, false);
+        }
+    }
+
+    pub(super) fn start_restored(&mut self, at: usize) -> Checked {
         self.start(at)?;
         let (process, promises) = (self.members[at].process(), &mut self.promises);
         let term = process.node.driver.raft().last_id().term;
-        promises.restored_term = Some(promises.restored_term.map_or(term, |it| it.min(term)));
         promises.restored_at = self.now;
+        // An empty log contradicts no history.
+        if term == Term(0) {
+            return Ok(());
+        }
+        promises.restored_term = Some(promises.restored_term.map_or(term, |it| it.min(term)));
         if process.node.state.cluster.settings.cluster_version < ClusterVersion::MARKS_LEADERSHIPS {
             self.tally.count(Occurrence::RestoreBeforeUpgrade);
         }
@@ -376,13 +450,17 @@ impl Cluster<'_> {
     }
 
     /// Asks the leader to transfer leadership to this member, or to a random other one.
-    fn transfer_leadership(&mut self, to: Option<usize>) -> Checked {
+    pub(super) fn transfer_leadership(&mut self, to: Option<usize>) -> Checked {
         let Some(leader) = self.leader() else {
             return Ok(());
         };
-        let size = self.members.len();
-        let to = to.unwrap_or_else(|| (leader + self.rng.usize(1..size)) % size);
-        self.input(leader, Input::TransferLeader(id(to))).map(drop)
+        let raft = self.members[leader].process().node.driver.raft();
+        let voters = raft.membership().voters.iter().copied().map(number);
+        let others = Vec::from_iter(voters.filter(|at| *at != leader));
+        match to.or(self.rng.choice(others)) {
+            Some(to) => self.input(leader, Input::TransferLeader(id(to))).map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Selects a member. The leader is as likely as all others together.
@@ -393,7 +471,8 @@ impl Cluster<'_> {
 
     fn victim_or_leader(&mut self, prefers_leader: bool) -> usize {
         let leader = self.leader().filter(|_| prefers_leader);
-        leader.unwrap_or_else(|| self.rng.usize(0..self.members.len()))
+        let everybody = self.everybody();
+        leader.unwrap_or_else(|| everybody[self.rng.usize(0..everybody.len())])
     }
 
     /// Selects at least one member.

@@ -1,5 +1,6 @@
 //! The mode `--lies`, in which disks go back to volume snapshots.
 
+use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -20,16 +21,24 @@ pub(super) fn repeat(seed: u64) -> ExitCode {
     ExitCode::from(u8::from(result.is_err()))
 }
 
-/// Runs the seeds from `from` on: so many if `seeds` is given, and otherwise for the given time.
+/// Runs the seeds from `from` on: so many if `seeds` is given, and otherwise for the given time. Counts the
+/// violations of each property.
 pub(super) fn search(from: u64, seeds: Option<u64>, time: Duration) -> ExitCode {
     println!("seeds from {from}; repeat one with: LIES=1 SEED=n make sim");
     let (begun, mut sum, mut runs, mut violated) = (Instant::now(), Tally::default(), 0, 0);
-    while violated < VIOLATIONS_MAX && seeds.map_or(begun.elapsed() < time, |it| runs < it) {
+    let mut by_property = BTreeMap::<_, usize>::new();
+    while seeds.map_or(begun.elapsed() < time && violated < VIOLATIONS_MAX, |it| {
+        runs < it
+    }) {
         match run(from + runs, None) {
             Ok(tally) => sum.add(&tally),
             Err(violation) => {
                 violated += 1;
-                println!("VIOLATED: {violation}");
+                let count = by_property.entry(violation.property).or_default();
+                *count += 1;
+                if *count <= VIOLATIONS_MAX {
+                    println!("VIOLATED: {violation}");
+                }
             }
         }
         runs += 1;
@@ -39,6 +48,9 @@ pub(super) fn search(from: u64, seeds: Option<u64>, time: Duration) -> ExitCode 
     let is_missing = runs >= RUNS_FOR_ALL && !missing.is_empty();
     if is_missing {
         println!("NEVER HAPPENED: {missing:?}");
+    }
+    for (property, count) in by_property {
+        println!("{count:>12} violations of: {property}");
     }
     println!("{runs} seeds from {from}, {violated} violated");
     ExitCode::from(u8::from(violated > 0 || is_missing))

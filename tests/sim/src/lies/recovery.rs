@@ -1,0 +1,214 @@
+//! After all faults have ended, every wait must end, unless the members need a person.
+
+use std::time::Duration;
+
+use raftery_raft::{Instant, Membership};
+use raftery_state::Leadership;
+
+use super::history::History;
+use super::member::Process;
+use super::properties::{PROGRESS, require};
+use super::{Checked, Cluster, id, number};
+
+const WAITS_END: &str = "every wait ends";
+const VOTES_RETURN: &str = "every member that is not quarantined votes again";
+
+/// The members must agree within this time after all faults have ended.
+const RECOVERY_MAX: Duration = Duration::from_secs(20);
+/// If no majority can elect a leader, they are watched for this time. It includes their wait for each other.
+const STANDSTILL_TIME: Duration = Duration::from_secs(3);
+
+impl Cluster<'_> {
+    /// Ends all faults. Returns true if the members agree again, and false if they need a person for that.
+    pub(super) fn recover(&mut self) -> Checked<bool> {
+        self.end_faults()?;
+        let since = self.now;
+        let mut agree = true;
+        while agree && !self.run_until(STANDSTILL_TIME, |it| it.has_recovered(since))? {
+            let property = self.duty_to_recover();
+            if let Some(property) = property.filter(|_| self.now.since(since) >= RECOVERY_MAX) {
+                let what = format!("long after all faults have ended, {}", self.describe());
+                return Err((property, what));
+            }
+            agree = property.is_some();
+        }
+        let (began, history) = self.promises.newest_response;
+        if began > since && !self.promises.replaced.is_empty() {
+            self.check_losses_are_reported(history)?;
+        }
+        if !agree {
+            return Ok(false);
+        }
+        let has_ended = |it: &Self| it.all_vote() || it.awaits_person() || it.lacks_a_voter();
+        let has_ended = self.run_until(RECOVERY_MAX, has_ended)?;
+        require(
+            has_ended || !self.promises.can_compare(),
+            VOTES_RETURN,
+            || format!("long after the cluster has recovered, {}", self.describe()),
+        )?;
+        Ok(!self.awaits_person())
+    }
+
+    pub(super) fn end_faults(&mut self) -> Checked {
+        self.end_partitions();
+        for at in self.everybody() {
+            let process = self.members[at].process.as_ref();
+            if process.is_some_and(|it| it.is_disk_hanging || it.is_exiting) {
+                self.crash(at);
+            }
+            self.start(at)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the property that obliges the members to recover by themselves, if any does.
+    fn duty_to_recover(&self) -> Option<&'static str> {
+        if self.promises.must_stay_whole {
+            return Some(PROGRESS);
+        }
+        if !self.promises.can_compare() || self.awaits_person() {
+            return None;
+        }
+        if self.can_elect(false) || self.can_elect(true) {
+            return Some(PROGRESS);
+        }
+        let is_excused =
+            self.is_loss_reported() || self.lacks_a_voter() || self.have_two_histories();
+        (!is_excused).then_some(WAITS_END)
+    }
+
+    /// Returns true if a member names a loss that needs a forced recovery, or a copy waits for a voter that is gone.
+    fn awaits_person(&self) -> bool {
+        let is_lost = |history: History| {
+            let voters = self.newest_membership().voters.into_iter().map(number);
+            let mut voters = voters.filter(|at| self.members[*at].live().is_some());
+            self.promises.has_forked
+                || !voters
+                    .any(|at| (self.histories).contains(self.members[at].volume.committed, history))
+        };
+        let is_loss_real = || self.promises.replaced.iter().copied().any(is_lost);
+        self.members.iter().any(|member| {
+            member.live().is_some_and(|it| {
+                (it.reports_loss() && it.node.driver.divergence().is_none() && is_loss_real())
+                    || (member.volume.is_copy && self.lacks_a_voter())
+            })
+        })
+    }
+
+    /// Returns true if a voter is gone, or exits because it was removed in a history that the others have lost.
+    fn lacks_a_voter(&self) -> bool {
+        let mut voters = self.newest_membership().voters.into_iter();
+        voters.any(|id| self.members[number(id)].live().is_none())
+    }
+
+    /// Returns true if a member's log contradicts the committed entries of another one.
+    fn have_two_histories(&self) -> bool {
+        let members = self.participants();
+        members.iter().any(|(_, history, _)| {
+            let end = self.histories.end(*history);
+            members.iter().any(|(_, other, process)| {
+                let log = process.node.driver.raft();
+                self.histories.differ(*history, *other)
+                    || (log.last_id() > end
+                        && !self.histories.contains(*other, *history)
+                        && log.term_at(end.index) != Some(end.term))
+            })
+        })
+    }
+
+    /// Returns the running members that aren't quarantined, with their committed entries.
+    fn participants(&self) -> Vec<(usize, History, &Process)> {
+        let members = self.members.iter().enumerate().filter_map(|(at, member)| {
+            let process = member.live().filter(|it| !it.is_quarantined)?;
+            Some((at, member.volume.committed, process))
+        });
+        members.collect()
+    }
+
+    /// Returns the membership of the participant with the newest committed entry.
+    pub(super) fn newest_membership(&self) -> Membership {
+        let histories = self.participants().into_iter().map(|it| it.1);
+        let newest = histories.max_by_key(|it| self.histories.end(*it));
+        (self.histories.membership(newest.unwrap_or_default())).clone()
+    }
+
+    /// Returns true if a request that began after `since` has a response, and every participant that is a member in
+    /// its history has that history.
+    fn has_recovered(&self, since: Instant) -> bool {
+        let (began, history) = self.promises.newest_response;
+        began > since
+            && self.participants().iter().all(|(at, own, _)| {
+                !self.histories.membership(history).contains(id(*at))
+                    || self.histories.contains(*own, history)
+            })
+    }
+
+    fn all_vote(&self) -> bool {
+        let membership = self.histories.membership(self.promises.newest_response.1);
+        self.participants().iter().all(|(at, _, process)| {
+            !membership.is_voter(id(*at)) || !process.node.driver.raft().is_rolled_back()
+        })
+    }
+
+    /// Returns true if the members need no person to elect a leader: one of them has all committed entries of a
+    /// majority of its voters, and no member without a vote has more. A voter doesn't count if its uncommitted entries
+    /// look newer than the candidate's committed ones, and contradict them. Nor does one that is also behind a voter
+    /// with another, later history: it supports only the newest copy. With `readmits`, members without a vote count if
+    /// all voters run, and can follow the one with the newest log.
+    fn can_elect(&self, readmits: bool) -> bool {
+        let members = self.participants();
+        members.iter().any(|(at, history, candidate)| {
+            let membership = self.histories.membership(*history);
+            let (voters, others): (Vec<_>, Vec<_>) = (members.iter()).partition(|(at, _, it)| {
+                membership.is_voter(id(*at)) && (readmits || !it.has_lost_vote)
+            });
+            let (end, last) = (
+                self.histories.end(*history),
+                candidate.node.driver.raft().last_id(),
+            );
+            let supporters = voters.iter().filter(|(_, other, voter)| {
+                let log = voter.node.driver.raft();
+                // Equal terms prove nothing if the term has had two leaders.
+                let is_rival = |mark: &Leadership| {
+                    let mut own = candidate.node.state.cluster.leaderships.iter();
+                    own.any(|it| it.at().term == mark.at().term && it != mark)
+                };
+                let agrees = other == history
+                    || (log.term_at(end.index) == Some(end.term)
+                        && !voter.marks.iter().any(is_rival));
+                let is_drawn_away = voters.iter().any(|(_, rival, _)| {
+                    self.histories.differ(*rival, *history)
+                        && self.histories.contains(*rival, *other)
+                        && self.histories.end(*rival) > last
+                });
+                self.histories.contains(*history, *other)
+                    && ((agrees && !readmits) || log.last_id() <= last)
+                    && !is_drawn_away
+            });
+            let supporters = Vec::from_iter(supporters.map(|it| it.0));
+            let all_run =
+                (membership.voters.iter()).all(|id| self.members[number(*id)].live().is_some());
+            supporters.contains(at)
+                && membership.has_quorum(|id| supporters.contains(&number(id)))
+                && (!readmits || (all_run && supporters.len() == voters.len()))
+                && (others.iter()).all(|(_, other, _)| self.histories.contains(*history, *other))
+        })
+    }
+
+    fn describe(&self) -> String {
+        let members = self
+            .participants()
+            .into_iter()
+            .map(|(at, history, process)| {
+                let raft = process.node.driver.raft();
+                let vote = if raft.is_rolled_back() { "no" } else { "its" };
+                let voters = Vec::from_iter(raft.membership().voters.iter().map(|id| id.0));
+                let end = self.histories.end(history);
+                format!(
+                    "{} has {vote} vote, commit {end} and voters {voters:?}",
+                    id(at)
+                )
+            });
+        Vec::from_iter(members).join("; ")
+    }
+}
