@@ -146,6 +146,7 @@ impl Cluster<'_> {
         peer.is_some_and(|it| it.number == contact.peer_process)
             && !(self.histories).contains(self.members[at].volume.committed, contact.newer)
             && !self.is_loss_reported()
+            && !self.was_given_up(contact.newer)
             && self.promises.can_compare()
     }
 
@@ -166,7 +167,8 @@ impl Cluster<'_> {
         let membership = self.histories.membership(history).clone();
         for at in self.running() {
             let proven = std::mem::take(&mut self.members[at].volume.proven);
-            let lost = (proven.into_iter()).find(|it| self.histories.differ(history, *it));
+            let lost = (proven.into_iter())
+                .find(|it| self.histories.differ(history, *it) && !self.was_given_up(*it));
             if let Some(lost) = lost.filter(|_| membership.contains(id(at))) {
                 self.tally.count(Occurrence::ProvenLoss);
                 let is_reported = self.run_until(REPORTING_MAX, Self::is_loss_reported)?;
@@ -185,12 +187,20 @@ impl Cluster<'_> {
                 )?;
             }
         }
+        if self.is_loss_reported() {
+            self.promises.accepted.push(history);
+        }
         Ok(())
+    }
+
+    /// Returns true if the loss of this history was reported after an earlier restore.
+    fn was_given_up(&self, history: History) -> bool {
+        (self.promises.accepted.iter()).any(|it| self.histories.differ(*it, history))
     }
 
     pub(super) fn is_loss_reported(&self) -> bool {
         let mut processes = self.members.iter().filter_map(|it| it.live());
-        processes.any(Process::reports_loss)
+        self.promises.has_quarantined || processes.any(Process::reports_loss)
     }
 
     /// Called when a member has granted its vote.

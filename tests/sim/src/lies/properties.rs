@@ -40,6 +40,10 @@ pub(super) struct Promises {
     pub(super) has_rollback_in_place: bool,
     /// Whether members have committed different entries in one place.
     pub(super) has_forked: bool,
+    /// Whether a member was quarantined since the last restore.
+    pub(super) has_quarantined: bool,
+    /// The histories with which the cluster has gone on after it had reported a loss.
+    pub(super) accepted: Vec<History>,
     /// The highest term that began without a mark.
     unmarked_term: Term,
     marks: BTreeMap<Term, Vec<Leadership>>,
@@ -57,6 +61,8 @@ impl Default for Promises {
             replaced: Vec::new(),
             has_rollback_in_place: false,
             has_forked: false,
+            has_quarantined: false,
+            accepted: Vec::new(),
             unmarked_term: Term(0),
             marks: BTreeMap::new(),
             newest_response: Default::default(),
@@ -254,6 +260,7 @@ impl Cluster<'_> {
         self.print(format_args!("{what}"));
         let differ = (self.histories).differ(self.members[at].volume.committed, theirs);
         require(!self.promises.replaced.is_empty(), NO_HARM, || what.clone())?;
+        self.promises.has_quarantined = true;
         require(differ, NO_FALSE_QUARANTINE, || what.clone())?;
         require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use raftery_raft::{Instant, Membership};
+use raftery_raft::{Instant, MemberId, Membership};
 use raftery_state::Leadership;
 
 use super::history::History;
 use super::member::Process;
-use super::properties::{PROGRESS, require};
+use super::properties::require;
 use super::{Checked, Cluster, id, number};
 
 const WAITS_END: &str = "every wait ends";
@@ -25,12 +25,12 @@ impl Cluster<'_> {
         let since = self.now;
         let mut agree = true;
         while agree && !self.run_until(STANDSTILL_TIME, |it| it.has_recovered(since))? {
-            let property = self.duty_to_recover();
-            if let Some(property) = property.filter(|_| self.now.since(since) >= RECOVERY_MAX) {
-                let what = format!("long after all faults have ended, {}", self.describe());
-                return Err((property, what));
-            }
-            agree = property.is_some();
+            agree = self.must_recover();
+            require(
+                !agree || self.now.since(since) < RECOVERY_MAX,
+                WAITS_END,
+                || format!("long after all faults have ended, {}", self.describe()),
+            )?;
         }
         let (began, history) = self.promises.newest_response;
         if began > since && !self.promises.replaced.is_empty() {
@@ -61,20 +61,17 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Returns the property that obliges the members to recover by themselves, if any does.
-    fn duty_to_recover(&self) -> Option<&'static str> {
+    /// Returns true if the members must recover without a person.
+    fn must_recover(&self) -> bool {
         if self.promises.must_stay_whole {
-            return Some(PROGRESS);
+            return true;
         }
         if !self.promises.can_compare() || self.awaits_person() {
-            return None;
-        }
-        if self.can_elect(false) || self.can_elect(true) {
-            return Some(PROGRESS);
+            return false;
         }
         let is_excused =
             self.is_loss_reported() || self.lacks_a_voter() || self.have_two_histories();
-        (!is_excused).then_some(WAITS_END)
+        !is_excused || self.can_elect(false) || self.can_elect(true)
     }
 
     /// Returns true if a member names a loss that needs a forced recovery, or a copy waits for a voter that is gone.
@@ -97,8 +94,13 @@ impl Cluster<'_> {
 
     /// Returns true if a voter is gone, or exits because it was removed in a history that the others have lost.
     fn lacks_a_voter(&self) -> bool {
-        let mut voters = self.newest_membership().voters.into_iter();
-        voters.any(|id| self.members[number(id)].live().is_none())
+        !self.all_run(&self.newest_membership())
+    }
+
+    /// A sole voter depends on its learners, because only they can tell whether the cluster has grown since its copy.
+    fn all_run(&self, membership: &Membership) -> bool {
+        let is_needed = |id: &MemberId| membership.is_voter(*id) || membership.voters.len() == 1;
+        (membership.members().filter(is_needed)).all(|id| self.members[number(id)].live().is_some())
     }
 
     /// Returns true if a member's log contradicts the committed entries of another one.
@@ -186,11 +188,9 @@ impl Cluster<'_> {
                     && !is_drawn_away
             });
             let supporters = Vec::from_iter(supporters.map(|it| it.0));
-            let all_run =
-                (membership.voters.iter()).all(|id| self.members[number(*id)].live().is_some());
             supporters.contains(at)
                 && membership.has_quorum(|id| supporters.contains(&number(id)))
-                && (!readmits || (all_run && supporters.len() == voters.len()))
+                && (!readmits || (self.all_run(membership) && supporters.len() == voters.len()))
                 && (others.iter()).all(|(_, other, _)| self.histories.contains(*history, *other))
         })
     }

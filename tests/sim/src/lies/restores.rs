@@ -76,8 +76,10 @@ impl Cluster<'_> {
 
     pub(super) fn raise_version(&mut self, version: ClusterVersion) -> Checked {
         let has_risen = |cluster: &Self| {
-            let mut running = cluster.members.iter().flat_map(|it| &it.process);
-            running.all(|it| it.node.state.cluster.settings.cluster_version >= version)
+            cluster.newest_membership().members().map(number).all(|at| {
+                let process = cluster.members[at].live();
+                process.is_none_or(|it| it.node.state.cluster.settings.cluster_version >= version)
+            })
         };
         for _ in 0..100 {
             if let Some(leader) = self.leader() {
@@ -428,6 +430,7 @@ impl Cluster<'_> {
             });
         }
         self.promises.restored_at = self.now;
+        self.promises.has_quarantined = false;
         if self.has_changes {
             (self.promises.must_keep, self.promises.must_stay_whole) = (None, false);
         }
