@@ -251,9 +251,10 @@ impl Cluster<'_> {
                 continue;
             }
             self.answer_ping(at, to);
-            let held = self.held_by(to);
-            if self.histories.end(held).index >= self.histories.end(link.seen).index {
-                let process = self.members[to].process().number;
+            let (held, peer) = (self.held_by(to), self.members[to].process());
+            // A higher statement replaces the earlier one.
+            if peer.node.driver.held_index() >= self.histories.end(link.seen).index {
+                let process = peer.number;
                 let link = self.link(at, to);
                 (link.seen, link.seen_in) = (held, process);
             }
