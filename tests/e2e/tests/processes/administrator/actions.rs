@@ -16,7 +16,7 @@ use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::plan::{Action, HostAction};
-use super::site::{Host, Keys, PREFIX, Site, State, TIMEOUT};
+use super::site::{Host, Keys, PREFIX, Site, State, TIMEOUT, Write};
 
 /// After a restart, a majority waits 5 s for the other members before it elects a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(8);
@@ -66,9 +66,12 @@ impl Site {
                 copy_over(&data, &copy)?;
                 host.copy = Some(host.keys.clone());
             }
-            HostAction::PutCopyBack if host.copy.is_some() => {
-                remove(&data)?;
-                std::fs::rename(&copy, &data)?;
+            HostAction::PutCopyBack { is_in_place } if host.copy.is_some() => {
+                match is_in_place {
+                    true => remove_all_that_is_not_in(&copy, &data)?,
+                    false => remove(&data)?,
+                }
+                copy_over(&copy, &data)?;
                 (host.has_data, host.keys) = (true, host.copy.take().unwrap_or_default());
             }
             HostAction::DeleteMember if may_lose_data => {
@@ -109,7 +112,8 @@ impl Site {
         let revision = response.header().context("no header")?.revision();
         self.note(&format!("  {key} has revision {revision}"));
         join_all(self.hosts.iter_mut().map(|host| record_keys(host, &key))).await;
-        self.writes.insert(key, revision);
+        let log_ends = Vec::from_iter(self.hosts.iter().map(|host| host.node.log().len()));
+        self.writes.insert(key, Write { revision, log_ends });
         Ok(true)
     }
 
@@ -367,6 +371,19 @@ fn copy_over(from: &Path, to: &Path) -> io::Result<()> {
             true => copy_over(&from, &to),
             false => std::fs::copy(&from, &to).map(drop),
         })?;
+    }
+    Ok(())
+}
+
+/// Leaves only those files in `data` that [`copy_over`] would overwrite.
+fn remove_all_that_is_not_in(copy: &Path, data: &Path) -> io::Result<()> {
+    if !(copy.is_dir() && data.is_dir()) {
+        let is_overwritten = copy.is_file() && data.is_file();
+        return if is_overwritten { Ok(()) } else { remove(data) };
+    }
+    for entry in std::fs::read_dir(data)? {
+        let name = entry?.file_name();
+        remove_all_that_is_not_in(&copy.join(&name), &data.join(&name))?;
     }
     Ok(())
 }

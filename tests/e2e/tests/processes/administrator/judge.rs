@@ -1,10 +1,22 @@
 //! Decides whether the cluster is whole, whether the advice is gentle enough, and whether a write was lost in silence.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use raftery_proto::insight::{MemberResponse, Peer};
 
 use super::remedy::Remedy;
-use super::site::{Look, Site, State};
+use super::site::{Look, Site, State, Write};
+
+/// A member logs this if it can prove a loss.
+const PROVEN_LOSS: &str = "acknowledged writes are missing";
+/// Each of these is followed by the last revision that a step keeps.
+const LAST_KEPT: [&str; 4] = [
+    "writes up to revision ",
+    "writes after revision ",
+    "returns to revision ",
+    "returns the cluster to revision ",
+];
 
 /// Returns true if the members that run with this leader's lineage are those that it lists, and all serve and vote.
 pub(super) fn is_whole(look: &Look, leader: &MemberResponse) -> bool {
@@ -29,6 +41,26 @@ pub(super) fn must_elect(site: &Site, look: &Look) -> bool {
         able.len() == voters.len() || 2 * intact > voters.len()
     };
     !site.hosts.iter().any(|host| host.has_moved) && look.views.iter().flatten().all(has_enough)
+}
+
+/// Returns true if a running member has logged that it can prove a loss. Only a forced recovery may end that.
+pub(super) fn has_proven_loss(site: &Site, look: &Look) -> bool {
+    let mut messages = look
+        .responses()
+        .flat_map(|(at, _)| site.hosts[at].messages());
+    messages.any(|it| it.contains(PROVEN_LOSS))
+}
+
+/// Fails if two members of one lineage lead. No remedy can merge the writes that they acknowledge.
+pub(super) fn check_one_leader(look: &Look) -> Result<()> {
+    let leaders = look.leaders();
+    let lineages = BTreeSet::from_iter(leaders.iter().map(|(_, view)| view.lineage));
+    ensure!(
+        lineages.len() == leaders.len(),
+        "the cluster has split, and several leaders serve\n{}",
+        look.describe()
+    );
+    Ok(())
 }
 
 /// Fails if `status` would replace a stopped voter, or continue without it, before it offers to start it.
@@ -76,40 +108,42 @@ pub(super) async fn give_up_saved_writes(site: &mut Site, at: usize, leader: usi
     Ok(())
 }
 
-/// Fails unless the leader takes a write, and has the earlier ones up to a revision that a warning or a followed message
-/// has named. If none was named, it must have all of them.
-pub(super) async fn check_writes(site: &Site, leader: usize, followed: &[String]) -> Result<()> {
+/// Fails unless the leader takes a write, and a message has announced the loss of each earlier one that it lacks.
+pub(super) async fn check_writes(site: &Site, leader: usize, followed: &[Remedy]) -> Result<()> {
     let host = &site.hosts[leader];
     host.node.client().await?.put("repaired", "", None).await?;
     let kept = host.read().await?;
-    let lost = Vec::from_iter(site.writes.iter().filter(|(key, _)| !kept.contains(*key)));
-    let Some(first_lost) = lost.iter().map(|(_, revision)| **revision).min() else {
-        return Ok(());
-    };
     let logs = Vec::from_iter(site.hosts.iter().map(|host| host.node.log()));
-    let lines = logs.iter().flat_map(|log| log.lines());
-    // A remedy that was only offered has dropped nothing.
-    let warnings =
-        lines.filter(|line| !line.contains(r#""level":"info""#) && !line.contains(": (1) "));
-    let named = Vec::from_iter(
-        warnings
-            .chain(followed.iter().map(String::as_str))
-            .flat_map(revisions),
-    );
+    let silent = (site.writes.iter())
+        .filter(|(key, write)| !kept.contains(*key) && !is_announced(write, &logs, followed));
+    let silent = Vec::from_iter(silent.map(|(key, write)| (key, write.revision)));
     ensure!(
-        named.iter().any(|revision| *revision < first_lost),
-        "these writes are lost: {lost:?}; the messages have named only the revisions {named:?}"
+        silent.is_empty(),
+        "these writes are lost, and no message has said so: {silent:?}"
     );
     Ok(())
 }
 
-/// Returns each N of "revision N".
-fn revisions(text: &str) -> Vec<i64> {
-    let number = |rest: &str| -> Option<i64> {
-        rest.split(|c: char| !c.is_ascii_digit())
-            .next()?
-            .parse()
-            .ok()
-    };
-    Vec::from_iter(text.split("revision ").skip(1).filter_map(number))
+/// Only a warning after the write counts, or the goal of a remedy that was followed. It must report a proven loss, or
+/// say that the writes are kept only up to an earlier revision.
+fn is_announced(write: &Write, logs: &[String], followed: &[Remedy]) -> bool {
+    let later = logs.iter().enumerate().flat_map(|(at, log)| {
+        let end = write.log_ends.get(at).copied().unwrap_or_default();
+        log.get(end..).unwrap_or_default().lines()
+    });
+    // A remedy that was only offered has dropped nothing.
+    let warnings = (later.filter(|line| !line.contains(r#""level":"info""#)))
+        .filter(|line| line.contains(PROVEN_LOSS) || !line.contains(": (1) "));
+    let mut messages = warnings.chain(followed.iter().map(|it| it.goal.as_str()));
+    messages.any(|text| {
+        text.contains(PROVEN_LOSS) || last_kept(text).is_some_and(|kept| kept < write.revision)
+    })
+}
+
+fn last_kept(text: &str) -> Option<i64> {
+    let (_, rest) = LAST_KEPT.iter().find_map(|words| text.split_once(words))?;
+    rest.split(|c: char| !c.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }

@@ -29,7 +29,10 @@ pub(super) enum HostAction {
     Copy,
     /// Copies it over the last copy, like `rsync` without `--delete`.
     Rsync,
-    PutCopyBack,
+    /// Puts the copy back. In place, the files keep their inodes, as after the rollback of a block device.
+    PutCopyBack {
+        is_in_place: bool,
+    },
     DeleteMember,
     /// Replaces `member` with the one that etcdutl restores from the snapshot.
     SwapMember,
@@ -58,11 +61,15 @@ enum Habit {
     Restore,
     Membership,
     Address,
+    CopiesBeforeGrowth,
+    CopiesBeforeChanges,
+    CopiesWhileOthersAreDown,
+    MoveBesideLostMember,
     Reinstall,
 }
 
 /// The order decides what the seeds in CI do. The last habit discards everything, so it is never combined.
-const HABITS: [Habit; 12] = [
+const HABITS: [Habit; 16] = [
     Habit::Outage,
     Habit::RollingCopies,
     Habit::HotCopies,
@@ -74,9 +81,14 @@ const HABITS: [Habit; 12] = [
     Habit::Restore,
     Habit::Membership,
     Habit::Address,
+    Habit::CopiesBeforeGrowth,
+    Habit::CopiesBeforeChanges,
+    Habit::CopiesWhileOthersAreDown,
+    Habit::MoveBesideLostMember,
     Habit::Reinstall,
 ];
 const SIZES: [usize; 3] = [1, 3, 5];
+const MEMBERS_MAX: usize = 5;
 
 struct Planner {
     rng: Rng,
@@ -86,8 +98,8 @@ struct Planner {
     actions: Vec<Action>,
 }
 
-/// Returns the size of the cluster, and the actions. Any 36 consecutive seeds begin with each habit at each size. Seeds
-/// below 36 end there, and the others continue with two random habits.
+/// Returns the size of the cluster, and the actions. Any 48 consecutive seeds begin with each habit at each size. Seeds
+/// below 48 end there, and the others continue with two random habits.
 pub(super) fn generate(seed: u64) -> (usize, Vec<Action>) {
     let openings = (SIZES.len() * HABITS.len()) as u64;
     let opening = (seed % openings) as usize;
@@ -120,6 +132,7 @@ impl Planner {
             Host::Kill
         };
         let coin = self.rng.bool();
+        let put_back = Host::PutCopyBack { is_in_place: coin };
         match habit {
             Habit::Outage => self.on(some, &[halt]),
             Habit::RollingCopies => {
@@ -127,19 +140,19 @@ impl Planner {
                     self.on(&[*at], &[Host::Stop, Host::Copy, Host::Start]);
                     self.actions.push(Action::Write);
                 }
-                self.on(&all, &[halt, Host::PutCopyBack, Host::Start]);
+                self.on(&all, &[halt, put_back, Host::Start]);
             }
             Habit::HotCopies => {
                 self.on(some, &[Host::Copy]);
                 self.actions.push(Action::Write);
-                self.on(some, &[halt, Host::PutCopyBack, Host::Start]);
+                self.on(some, &[halt, put_back, Host::Start]);
             }
             Habit::RepeatedRsync => {
                 self.on(&[one], &[Host::Copy]);
                 self.actions.push(Action::Fill);
                 self.on(&[one], &[halt, Host::Start]);
                 self.actions.push(Action::Write);
-                self.on(&[one], &[Host::Rsync, halt, Host::PutCopyBack, Host::Start]);
+                self.on(&[one], &[Host::Rsync, halt, put_back, Host::Start]);
             }
             Habit::DeleteMember => self.on(some, &[halt, Host::DeleteMember, Host::Start]),
             Habit::SwapMember => {
@@ -164,13 +177,33 @@ impl Planner {
                 ]);
             }
             Habit::Membership if all.len() > 1 && self.rng.bool() => {
-                self.on(&[one], &[Host::Remove]);
-                self.members.retain(|at| *at != one);
+                self.remove(one);
             }
             Habit::Membership => {
                 self.add(coin);
             }
             Habit::Address => self.on(some, &[Host::Move { is_announced: coin }]),
+            Habit::CopiesBeforeGrowth => {
+                self.on(some, &[Host::Copy]);
+                self.grow_by(2);
+                self.on(some, &[halt, put_back, Host::Start]);
+            }
+            Habit::CopiesBeforeChanges => {
+                self.on(some, &[Host::Copy]);
+                let restored = self.change_members(some);
+                self.on(&restored, &[halt, put_back, Host::Start]);
+            }
+            Habit::CopiesWhileOthersAreDown => {
+                self.on(some, &[Host::Copy]);
+                self.actions.push(Action::Write);
+                self.on(&all, &[halt]);
+                self.on(some, &[put_back, Host::Start]);
+            }
+            Habit::MoveBesideLostMember => {
+                self.on(&all[1..=all.len() / 2], &[Host::Kill, Host::Empty]);
+                let moved = Host::PutCopyBack { is_in_place: false };
+                self.on(&[one], &[halt, Host::Copy, moved, Host::Start]);
+            }
             Habit::Reinstall => return self.actions.push(Action::Reinstall),
         }
         self.actions.push(Action::Write);
@@ -181,6 +214,44 @@ impl Planner {
         for step in steps {
             (self.actions).extend(hosts.iter().map(|at| Action::On(*at, *step)));
         }
+    }
+
+    /// Adds, removes or replaces a member, once or twice. Returns the members that then have a copy: those of `copied`
+    /// that remain, and some of the new ones.
+    fn change_members(&mut self, copied: &[usize]) -> Vec<usize> {
+        let mut copied = copied.to_vec();
+        for _ in 0..self.rng.u8(1..=2) {
+            let (size, known) = (self.members.len(), self.hosts);
+            let removes = size == MEMBERS_MAX || (size > 1 && self.rng.u8(0..4) > 0);
+            if removes {
+                // A member without a copy leaves first.
+                let others = self.members.iter();
+                let old = others.min_by_key(|at| copied.contains(at)).copied();
+                self.remove(old.expect("there are members"));
+            }
+            if !removes || self.rng.u8(0..3) > 0 {
+                self.grow_by(1);
+            }
+            if self.hosts > known && self.rng.bool() {
+                self.on(&[known], &[HostAction::Copy]);
+                copied.push(known);
+            }
+            self.actions.push(Action::Write);
+        }
+        copied.retain(|at| self.members.contains(at));
+        copied
+    }
+
+    fn grow_by(&mut self, count: usize) {
+        for _ in 0..count.min(MEMBERS_MAX.saturating_sub(self.members.len())) {
+            self.add(true);
+            self.actions.push(Action::Write);
+        }
+    }
+
+    fn remove(&mut self, at: usize) {
+        self.on(&[at], &[HostAction::Remove]);
+        self.members.retain(|it| *it != at);
     }
 
     fn add(&mut self, is_started: bool) -> usize {

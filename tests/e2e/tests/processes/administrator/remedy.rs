@@ -10,8 +10,18 @@ use super::site::Site;
 /// A command is repeated for so long, because a cluster refuses some changes just after an election.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Clone, PartialEq, Debug)]
-pub(super) struct Remedy(Vec<Step>);
+#[derive(Clone, Debug)]
+pub(super) struct Remedy {
+    /// The words before the steps, which say what they achieve and what they cost.
+    pub(super) goal: String,
+    steps: Vec<Step>,
+}
+
+impl PartialEq for Remedy {
+    fn eq(&self, other: &Self) -> bool {
+        self.steps == other.steps
+    }
+}
 
 #[derive(Clone, PartialEq, Debug)]
 enum Step {
@@ -27,7 +37,8 @@ enum Step {
 impl Remedy {
     pub(super) fn parse_all(message: &str) -> Result<Vec<Self>> {
         let (mut remedies, mut rest) = (Vec::new(), message);
-        while let Some((_, first)) = rest.split_once(": (1) ") {
+        while let Some((before, first)) = rest.split_once(": (1) ") {
+            let goal = before.rsplit(". ").next().unwrap_or_default().to_owned();
             let (mut steps, mut next) = (Vec::new(), Some(first));
             while let Some(text) = next {
                 let end = end_of_step(text)
@@ -36,13 +47,13 @@ impl Remedy {
                 rest = &text[end..];
                 next = rest.strip_prefix(format!("; ({}) ", steps.len() + 1).as_str());
             }
-            remedies.push(Self(steps));
+            remedies.push(Self { goal, steps });
         }
         Ok(remedies)
     }
 
     pub(super) fn runs(&self, words: &str) -> bool {
-        (self.0.iter()).any(|step| matches!(step, Step::Run(line) if line.contains(words)))
+        (self.steps.iter()).any(|step| matches!(step, Step::Run(line) if line.contains(words)))
     }
 
     pub(super) fn needs_quorum(&self) -> bool {
@@ -52,7 +63,7 @@ impl Remedy {
     }
 
     pub(super) fn forces(&self) -> bool {
-        (self.0.iter()).any(|step| matches!(step, Step::Start { flags, .. } if flags.contains("--force-new-cluster")))
+        (self.steps.iter()).any(|step| matches!(step, Step::Start { flags, .. } if flags.contains("--force-new-cluster")))
     }
 
     pub(super) fn only_starts(&self) -> bool {
@@ -65,13 +76,13 @@ impl Remedy {
                 }
             )
         };
-        self.0.iter().all(is_start) && !self.forces()
+        self.steps.iter().all(is_start) && !self.forces()
     }
 
     /// Returns the indexes of the hosts that it starts.
     pub(super) fn started_hosts(&self, site: &Site) -> Vec<usize> {
         let mut hosts = Vec::new();
-        for step in &self.0 {
+        for step in &self.steps {
             if let Step::Start { names, .. } = step {
                 hosts.extend(names.iter().filter_map(|name| site.find(name).ok()));
             }
@@ -80,7 +91,7 @@ impl Remedy {
     }
 
     pub(super) async fn execute(&self, site: &mut Site, endpoints: &[String]) -> Result<()> {
-        for step in &self.0 {
+        for step in &self.steps {
             site.note(&format!("  {step:?}"));
             step.execute(site, endpoints).await?;
         }

@@ -10,8 +10,8 @@ use super::judge;
 use super::remedy::Remedy;
 use super::site::{Look, Site, State, TIMEOUT};
 
-/// Each of six hosts may need a start and a remedy, and the cluster a few more.
-const ROUNDS_MAX: usize = 18;
+/// Each of eleven hosts may need a start and a remedy, and the cluster a few more.
+const ROUNDS_MAX: usize = 28;
 /// A fault must last so long before the administrator does more than starting members and following exit messages.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A process that is no member gets so long to exit with a remedy.
@@ -44,7 +44,7 @@ enum Next {
 /// Returns the number of remedies that it has executed.
 pub(super) async fn run(site: &mut Site) -> Result<usize> {
     judge::give_up_destroyed_writes(site);
-    let (mut followed, mut executed) = (Vec::new(), Vec::new());
+    let mut executed = Vec::new();
     for _ in 0..ROUNDS_MAX {
         // As a service manager would. Their exit messages are then up to date.
         for host in &mut site.hosts {
@@ -55,7 +55,7 @@ pub(super) async fn run(site: &mut Site) -> Result<usize> {
         let (look, next) = wait_for_advice(site, &executed).await?;
         match next {
             Next::Finish(leader) => {
-                judge::check_writes(site, leader, &followed).await?;
+                judge::check_writes(site, leader, &executed).await?;
                 return Ok(executed.len());
             }
             Next::AcceptSplit => return Ok(executed.len()),
@@ -68,7 +68,6 @@ pub(super) async fn run(site: &mut Site) -> Result<usize> {
             Next::Follow(text, remedy) => {
                 site.note(&format!("following: {text}"));
                 follow(site, &look, &text, &remedy).await?;
-                followed.push(text);
                 executed.push(remedy);
             }
         }
@@ -97,6 +96,9 @@ async fn wait_for_advice(site: &mut Site, executed: &[Remedy]) -> Result<(Look, 
     let began = Instant::now();
     loop {
         let (look, waited) = (site.look().await?, began.elapsed());
+        if waited > PATIENCE {
+            judge::check_one_leader(&look)?;
+        }
         let messages = read_messages(site, &look).await?;
         let next = conclude(site, &look, &messages, waited);
         if let Some(next) = next.or_else(|| choose(site, &look, &messages, executed, waited)) {
@@ -128,13 +130,20 @@ fn conclude(site: &Site, look: &Look, messages: &[Message], waited: Duration) ->
     if !stopped.is_empty() && (is_whole || look.responses().next().is_none()) {
         return Some(Next::StartHosts(stopped));
     }
-    if !is_whole || messages.iter().any(|it| it.source == Source::Exit) {
+    let forces =
+        |it: &Message| it.source == Source::Status && it.remedies.iter().any(Remedy::forces);
+    if !is_whole
+        || messages
+            .iter()
+            .any(|it| it.source == Source::Exit || forces(it))
+    {
         return None;
     }
     let [(leader, view)] = leaders[..] else {
         let warns =
             |it: &Message| it.source == Source::Status && it.text.contains("--initial-cluster");
-        return messages.iter().any(warns).then_some(Next::AcceptSplit);
+        let is_accepted = messages.iter().any(warns) && judge::check_one_leader(look).is_ok();
+        return is_accepted.then_some(Next::AcceptSplit);
     };
     let running = look.states.iter().filter(|it| **it == State::Running);
     (running.count() == view.members.len() || waited > EXIT_TIME).then_some(Next::Finish(leader))
@@ -149,6 +158,7 @@ fn choose(
     waited: Duration,
 ) -> Option<Next> {
     let has_leader = !look.leaders().is_empty();
+    let has_proven_loss = judge::has_proven_loss(site, look);
     let mut candidates = Vec::new();
     for message in messages {
         let is_status = message.source == Source::Status;
@@ -158,6 +168,7 @@ fn choose(
             } else {
                 let is_due = waited > PATIENCE || (message.source == Source::Exit && position == 0);
                 let fits = match remedy.forces() {
+                    true if is_status && has_proven_loss => true,
                     true => !(has_leader || (is_status && judge::must_elect(site, look))),
                     false => has_leader || !remedy.needs_quorum(),
                 };
@@ -194,7 +205,9 @@ async fn read_messages(site: &Site, look: &Look) -> Result<Vec<Message>> {
         }
     }
     let status = match look.leaders()[..] {
-        [(_, leader)] if judge::is_whole(look, leader) => Vec::new(),
+        [(_, leader)] if judge::is_whole(look, leader) && !judge::has_proven_loss(site, look) => {
+            Vec::new()
+        }
         _ => read_status(site, look).await?,
     };
     Ok(Vec::from_iter(exits.into_iter().chain(status).chain(logs)))

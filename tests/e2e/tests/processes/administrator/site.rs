@@ -26,14 +26,20 @@ pub(super) type Keys = BTreeSet<String>;
 
 pub(super) struct Site {
     pub(super) hosts: Vec<Host>,
-    /// The acknowledged writes that the administrator has not given up, with their revisions.
-    pub(super) writes: BTreeMap<String, i64>,
+    /// The acknowledged writes that the administrator has not given up, by their keys.
+    pub(super) writes: BTreeMap<String, Write>,
     /// The keys in the last snapshot.
     pub(super) snapshot: Option<Keys>,
     pub(super) journal: Vec<String>,
     began: Instant,
     /// Owns the directory, so it is dropped last.
     cluster: Cluster,
+}
+
+pub(super) struct Write {
+    pub(super) revision: i64,
+    /// The length of each host's log when the write was acknowledged.
+    pub(super) log_ends: Vec<usize>,
 }
 
 pub(super) struct Host {
