@@ -14,6 +14,7 @@
 //! `sim --lies --seed 17` repeats a run and prints each event.
 
 mod changes;
+mod contact;
 mod effects;
 mod exits;
 mod history;

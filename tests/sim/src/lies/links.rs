@@ -4,8 +4,8 @@
 use raftery_driver::{Input, Lane, Outgoing, Response};
 use raftery_raft::{Instant, LogId, MessageBody, Term};
 
+use super::contact::Knowledge;
 use super::history::History;
-use super::losses::Knowledge;
 use super::{Checked, Cluster, Occurrence, ProcessEvent, disk_violation, id, number};
 use crate::faults::micros;
 use crate::handshake::Welcome;

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use raftery_raft::{Instant, MemberId, Term};
+use raftery_raft::{MemberId, Term};
 
+use super::contact::{Contact, Knowledge};
 use super::history::History;
 use super::member::{Call, Process};
 use super::properties::require;
@@ -18,29 +19,6 @@ const COPIES_WAIT: &str = "copies elect no leader that lacks a write";
 const CONVINCING_MAX: Duration = Duration::from_secs(1);
 /// The members must report a loss within this time.
 const REPORTING_MAX: Duration = Duration::from_secs(2);
-
-/// What a member really has when it takes part in a handshake.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Knowledge {
-    process: u64,
-    pub(super) committed: History,
-    /// What it has seen on the disk of the other member.
-    pub(super) seen: History,
-    /// The process of the other member that has signed for that.
-    pub(super) seen_in: u64,
-}
-
-/// A peer has completed a handshake with a restored member, and has data that the restore has taken from that one.
-#[derive(Debug)]
-pub(super) struct Contact {
-    peer: usize,
-    peer_process: u64,
-    since: Instant,
-    newer: History,
-    is_witness: bool,
-    /// The member's first response without that data.
-    stale_response: Option<(Instant, History)>,
-}
 
 impl Cluster<'_> {
     /// Returns what a member knows about `other`. A quarantined member has nothing that is newer.

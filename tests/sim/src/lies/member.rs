@@ -6,9 +6,9 @@ use raftery_driver::{Clients, Divergence};
 use raftery_raft::{Instant, LogIndex, PROMISE_MAX, RaftConfig, RecoveredState, Term};
 use raftery_state::{Leadership, MemberRecord};
 
+use super::contact::Contact;
 use super::history::History;
 use super::links::Link;
-use super::losses::Contact;
 use super::{
     Checked, Cluster, ELECTION_TIMEOUT, Event, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
     disk_violation, id,

@@ -45,13 +45,11 @@ impl Cluster<'_> {
                 self.roll_back(&[0], Restore::InPlace)?;
             }
             Story::PairBeforeReplacement => {
-                self.remove(2)?;
-                self.add_voter()?;
+                self.replace(2)?;
                 self.roll_back(&[0, 1], Restore::InPlace)?;
             }
             Story::BothSidesOfReplacement => {
-                self.remove(2)?;
-                self.add_voter()?;
+                self.replace(2)?;
                 self.work_under(0)?;
                 self.copy_volumes(&[3]);
                 self.roll_back(&[0, 3], Restore::InPlace)?;
@@ -79,6 +77,12 @@ impl Cluster<'_> {
                 self.histories.end(written)
             )
         })
+    }
+
+    fn replace(&mut self, at: usize) -> Checked {
+        self.remove(at)?;
+        self.lose_for_good(at)?;
+        self.add_voter()
     }
 
     fn add_voter(&mut self) -> Checked {
