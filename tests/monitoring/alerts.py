@@ -56,6 +56,7 @@ MEMBER = {
     "raftery_caught_up": 1,
     "raftery_member_quarantined": 0,
     "raftery_member_rolled_back": 0,
+    "raftery_member_missing_writes": 0,
     "raftery_store_lost_values": 0,
     'raftery_alarm alarm="NOSPACE"': 0,
     'raftery_alarm alarm="CORRUPT"': 0,
@@ -157,6 +158,7 @@ FAULTS = [
     ("RafteryMemberCannotVote", 6, {"demo-1": {"raftery_member_rolled_back": 1}}),
     ("RafteryMemberQuarantined", 0, {"demo-1": QUARANTINED}),
     ("RafteryMemberQuarantined", 20, {"demo-1": QUARANTINED}),
+    ("RafteryWritesMissing", 0, {"demo-1": {"raftery_member_missing_writes": 1}}),
     ("RafteryStoreDamaged", 6, {"demo-1": {"raftery_store_lost_values": 2}}),
     ("RafteryDataCorrupt", 1, everywhere({'raftery_alarm alarm="CORRUPT"': 1})),
     ("RafteryMemberSlow", 6, {"demo-1": {

@@ -2,14 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use raftery_driver::{Clients, Driver, Input, Response, Stamp};
+use raftery_driver::{Clients, Driver, Input, OwnStatement, Response, Stamp};
 use raftery_raft::{DiskRollback, LogId, LogIndex, MemberId};
 
 /// The statement of a process that it has stored this committed entry.
 #[derive(Clone, Copy, Debug)]
-struct Held {
+pub(crate) struct Held {
     process: u64,
-    index: LogIndex,
+    stamp: Stamp,
+}
+
+/// The statements of a peer that a member has in its memory, and on its volume.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Statements {
+    latest: Option<Held>,
+    stored: Option<Held>,
 }
 
 /// The answer to a ping.
@@ -17,6 +24,7 @@ struct Held {
 pub(crate) struct Pong {
     held: Held,
     is_full: bool,
+    is_quarantined: bool,
     pub(crate) is_damaged: bool,
 }
 
@@ -34,7 +42,7 @@ pub(crate) struct Welcome {
     process: u64,
     leader_log_end: Option<LogId>,
     committed: Option<Stamp>,
-    witnessed: Option<Held>,
+    statements: Statements,
     rollback: Option<DiskRollback>,
 }
 
@@ -45,6 +53,8 @@ pub(crate) struct Handshakes {
     process: u64,
     /// The highest statement of each peer.
     witnessed: BTreeMap<MemberId, Held>,
+    /// The statement of each peer that it has the last membership.
+    pub(crate) stored: BTreeMap<MemberId, Held>,
 }
 
 impl Handshakes {
@@ -52,7 +62,7 @@ impl Handshakes {
         Self {
             me,
             process,
-            witnessed: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -85,7 +95,7 @@ impl Handshakes {
             process: self.process,
             leader_log_end,
             committed,
-            witnessed: self.recall(driver, hello.from),
+            statements: self.statements(driver, hello.from),
             rollback: lost.map(|acknowledged| DiskRollback::LogEndsEarly {
                 term: status.term,
                 acknowledged,
@@ -95,52 +105,74 @@ impl Handshakes {
 
     pub(crate) fn on_welcome<C: Clients>(&self, welcome: &Welcome) -> Vec<Input<C>> {
         let peer = welcome.from;
-        let inputs = [
-            (welcome.committed).map(|stamp| Input::PeerCommitted(peer, stamp)),
-            self.verify(peer, welcome.witnessed),
-            Some(Input::Connected(
-                peer,
-                welcome.process,
-                welcome.leader_log_end,
-            )),
-            (welcome.rollback).map(|evidence| Input::RollbackClaimed(peer, evidence)),
-        ];
-        inputs.into_iter().flatten().collect()
+        let committed = (welcome.committed).map(|stamp| Input::PeerCommitted(peer, stamp));
+        let mut inputs = Vec::from_iter(committed);
+        inputs.extend(self.verify(peer, welcome.statements, true));
+        inputs.push(Input::Connected(peer, welcome.process, welcome.leader_log_end));
+        inputs.extend((welcome.rollback).map(|evidence| Input::RollbackClaimed(peer, evidence)));
+        inputs
     }
 
     pub(crate) fn pong(&self, driver: &Driver<impl Clients>) -> Pong {
-        let (process, index) = (self.process, driver.held_index());
+        let (process, stamp) = (self.process, driver.held());
         Pong {
-            held: Held { process, index },
+            held: Held { process, stamp },
             is_full: !driver.has_space(),
+            is_quarantined: driver.divergence().is_some(),
             is_damaged: false,
         }
     }
 
-    pub(crate) fn on_pong<C: Clients>(&mut self, peer: MemberId, pong: Pong) -> [Input<C>; 2] {
-        self.witness(peer, pong);
+    pub(crate) fn on_pong<C: Clients>(&mut self, peer: MemberId, pong: Pong) -> [Input<C>; 3] {
+        let known = self.witnessed.entry(peer).or_insert(pong.held);
+        if pong.held.stamp.at.index >= known.stamp.at.index {
+            *known = pong.held;
+        }
         [
+            Input::PeerHolds(peer, (!pong.is_quarantined).then_some(pong.held.stamp)),
             Input::PeerSpace(peer, pong.is_full),
             Input::PeerDamage(peer, pong.is_damaged),
         ]
     }
 
-    pub(crate) fn witness(&mut self, peer: MemberId, pong: Pong) {
-        let known = self.witnessed.entry(peer).or_insert(pong.held);
-        if pong.held.index >= known.index {
-            *known = pong.held;
+    /// Returns true if this is the peer's first statement that it has the membership with this index.
+    pub(crate) fn store(&mut self, peer: MemberId, pong: Pong, membership: LogIndex) -> bool {
+        let has_it = |held: &Held| held.stamp.at.index >= membership;
+        let is_new = has_it(&pong.held) && !self.stored.get(&peer).is_some_and(has_it);
+        if is_new {
+            self.stored.insert(peer, pong.held);
         }
+        is_new
     }
 
     /// A quarantined member reports no rollbacks, because its evidence is from an abandoned history.
-    fn recall(&self, driver: &Driver<impl Clients>, peer: MemberId) -> Option<Held> {
-        let held = self.witnessed.get(&peer).copied();
-        held.filter(|_| driver.divergence().is_none())
+    pub(crate) fn statements(&self, driver: &Driver<impl Clients>, peer: MemberId) -> Statements {
+        if driver.divergence().is_some() {
+            return Statements::default();
+        }
+        Statements {
+            latest: self.witnessed.get(&peer).copied(),
+            stored: self.stored.get(&peer).copied(),
+        }
     }
 
-    /// Only the statements of earlier processes are evidence.
-    fn verify<C: Clients>(&self, by: MemberId, held: Option<Held>) -> Option<Input<C>> {
-        let earlier = held.filter(|held| held.process != self.process);
-        earlier.map(|held| Input::Witnessed(by, held.index))
+    /// Only the statements of earlier processes are evidence. Only an accepted handshake `may_vouch`.
+    pub(crate) fn verify<C: Clients>(
+        &self,
+        by: MemberId,
+        statements: Statements,
+        may_vouch: bool,
+    ) -> Vec<Input<C>> {
+        let all = [(statements.latest, may_vouch), (statements.stored, false)];
+        let inputs = all.into_iter().filter_map(|(held, is_latest)| {
+            let stamp = held.filter(|it| it.process != self.process)?.stamp;
+            let statement = OwnStatement {
+                index: stamp.at.index,
+                stamp: Some(stamp),
+                is_latest,
+            };
+            Some(Input::Witnessed(by, statement))
+        });
+        inputs.collect()
     }
 }

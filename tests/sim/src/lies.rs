@@ -123,6 +123,7 @@ enum ProcessEvent {
     Install,
     OldEntries(MemberId, Vec<Entry>),
     StoreQuarantine,
+    StoreRecord,
     Crash,
     CheckRollbackNoticed,
     /// A peer has proven to the member that it had held this history.

@@ -302,7 +302,13 @@ impl Report {
     /// Returns the kinds of input that no driver got. Over many runs, there should be none.
     pub fn missing_inputs(&self) -> impl Iterator<Item = InputKind> {
         // These come from disks that go back, which these runs don't have.
-        let needs_rollback = [InputKind::Quarantine, InputKind::RollbackClaimed];
+        let needs_rollback = [
+            InputKind::Quarantine,
+            InputKind::StoredEvidence,
+            InputKind::Copied,
+            InputKind::AcceptLoss,
+            InputKind::RollbackClaimed,
+        ];
         let kinds = (self.inputs.kinds()).filter(move |(kind, _)| !needs_rollback.contains(kind));
         kinds.filter(|(_, count)| *count == 0).map(|(kind, _)| kind)
     }

@@ -57,6 +57,15 @@ groups:
         Member {{ $labels.instance }} of {{ $labels.raftcluster }} serves no keys and does not vote. It may hold the only
         copy of acknowledged writes, so save its data before you replace it.
       runbook_url: docs/guides/runbooks.md#rafterymemberquarantined
+  - alert: RafteryWritesMissing
+    expr: raftery_member_missing_writes == 1
+    labels: {severity: critical}
+    annotations:
+      summary: Acknowledged writes are missing after a restore of volumes.
+      description: >-
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} can prove that the cluster lacks acknowledged writes.
+        Keep all volumes, because one of them may still have these writes.
+      runbook_url: docs/guides/runbooks.md#rafterywritesmissing
   - alert: RafteryStoreDamaged
     expr: raftery_store_lost_values > 0
     for: 5m

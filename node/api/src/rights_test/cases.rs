@@ -112,6 +112,7 @@ pub(super) fn all(peer_url: &str) -> Vec<Case> {
 
         case("Insight/Clients",        Root, ()),
         case("Insight/Requests",       Root, ()),
+        case("Recovery/AcceptLoss",    Root, ()),
         case("Upgrade/Finalize",       Root, ()),
         case("Quotas/Set",             Root, quotas::Rule { name: alice(), prefix: "a/".into(), keys_max: Some(9), ..Default::default() }),
         case("Quotas/Delete",          Root, quotas::DeleteRequest { name: alice() }),

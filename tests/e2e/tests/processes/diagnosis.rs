@@ -111,7 +111,7 @@ fn status(cluster: &Cluster, options: &str) -> String {
 }
 
 /// Waits for a problem with this title, and returns its text.
-async fn finding(cluster: &Cluster, title: &str) -> Result<String> {
+pub(crate) async fn finding(cluster: &Cluster, title: &str) -> Result<String> {
     let find = async || {
         let status: Value =
             serde_json::from_str(&shell(cluster, &status(cluster, "-o json")).await?)?;
@@ -125,11 +125,11 @@ async fn finding(cluster: &Cluster, title: &str) -> Result<String> {
 }
 
 /// Runs the first command of a finding.
-async fn follow(cluster: &Cluster, finding: &str) -> Result<String> {
+pub(crate) async fn follow(cluster: &Cluster, finding: &str) -> Result<String> {
     shell(cluster, finding.split('`').nth(1).context("no command")?).await
 }
 
-async fn shell(cluster: &Cluster, line: &str) -> Result<String> {
+pub(crate) async fn shell(cluster: &Cluster, line: &str) -> Result<String> {
     process::run(&mut command(cluster, line)?).await
 }
 

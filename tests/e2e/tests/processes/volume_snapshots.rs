@@ -1,5 +1,8 @@
 //! Volumes are restored from snapshots that were taken while their members ran.
 
+mod changed_members;
+mod waits;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,7 +24,11 @@ const MARKS_LEADERSHIPS: u32 = 8;
 
 /// Returns a cluster in which `owner` is `old` on all members, and its leader.
 async fn started() -> Result<(Cluster, usize)> {
-    let cluster = Cluster::started(3).await?;
+    started_as(Cluster::new(3)?).await
+}
+
+async fn started_as(mut cluster: Cluster) -> Result<(Cluster, usize)> {
+    cluster.start().await?;
     wait::until("the cluster version is raised", TIMEOUT, async || {
         let (_, leader) = cluster.leader(TIMEOUT).await?;
         ensure!(leader.cluster_version >= leader.cluster_version_max.min(MARKS_LEADERSHIPS));
@@ -75,25 +82,35 @@ async fn take_snapshot(node: &mut Node) -> Result<()> {
     node.thaw()
 }
 
-fn kill_and_restore(node: &mut Node) -> Result<()> {
+/// The way in which a volume goes back.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Restore {
+    /// The block device is rolled back, so the member finds the files that it has created.
+    InPlace,
+    /// The files are copies.
+    Files,
+}
+
+fn kill_and_restore(node: &mut Node, how: Restore) -> Result<()> {
     node.kill()?;
+    if how == Restore::InPlace {
+        let key = "start-key";
+        std::fs::rename(node.data.join(key), snapshot_dir(node).join(key))?;
+    }
     std::fs::remove_dir_all(&node.data)?;
     Ok(std::fs::rename(snapshot_dir(node), &node.data)?)
 }
 
-/// Waits until the store of each of these members has all that is committed, so that it survives a kill.
-async fn wait_until_applied(cluster: &Cluster, members: &[usize]) -> Result<()> {
-    let (_, leader) = cluster.leader(TIMEOUT).await?;
-    for &at in members {
-        etcd::wait_for_revision(&cluster.nodes[at].client_url(), leader.revision, TIMEOUT).await?;
+/// Waits until both members have all present entries, and `witness` knows that of `node`.
+async fn wait_until_witnessed(cluster: &Cluster, node: usize, witness: usize) -> Result<()> {
+    for at in [node, witness] {
+        check_owner(&cluster.nodes[at], "alice").await?;
     }
-    Ok(())
+    wait_until_pinged(cluster, node, witness).await
 }
 
-/// Waits until `witness` has the answer to a ping that `node` received after it had stored all present entries.
-async fn wait_until_witnessed(cluster: &Cluster, node: usize, witness: usize) -> Result<()> {
-    cluster.wait_until_caught_up(TIMEOUT).await?;
-    wait_until_applied(cluster, &[node, witness]).await?;
+/// Waits until `witness` has the answers to several pings that it has sent to `node` after this call.
+async fn wait_until_pinged(cluster: &Cluster, node: usize, witness: usize) -> Result<()> {
     let id = cluster.nodes[node].admin()?.status().await?.member_id;
     let name = format!("etcd_network_peer_round_trip_time_seconds_count{{To=\"{id:x}\"}}");
     let before = cluster.nodes[witness].metric(&name).await?;
@@ -121,7 +138,7 @@ async fn a_restored_volume_is_noticed_whoever_leads() -> Outcome {
         take_snapshot(&mut cluster.nodes[victim]).await?;
         set_owner(&cluster.nodes[witness], "alice", 5).await?;
         wait_until_witnessed(&cluster, victim, witness).await?;
-        kill_and_restore(&mut cluster.nodes[victim])?;
+        kill_and_restore(&mut cluster.nodes[victim], Restore::InPlace)?;
         // No leader is left that knows what the victim has acknowledged.
         cluster.nodes[third].kill()?;
         cluster.nodes[third].start()?;
@@ -164,7 +181,7 @@ async fn restore_two(age: Duration, keeps_running: bool) -> Result<()> {
     }
     cluster.nodes[..2]
         .iter_mut()
-        .try_for_each(kill_and_restore)?;
+        .try_for_each(|it| kill_and_restore(it, Restore::InPlace))?;
     if !keeps_running {
         cluster.nodes[2].kill()?;
         cluster.nodes[2].start()?;
@@ -205,7 +222,7 @@ async fn all_restored_volumes_resume_from_the_newest_snapshot() -> Outcome {
         }
     }
     set_owner(&cluster.nodes[0], "too late", 5).await?;
-    cluster.nodes.iter_mut().try_for_each(kill_and_restore)?;
+    cluster.nodes.iter_mut().try_for_each(|it| kill_and_restore(it, Restore::InPlace))?;
     // The third member arrives late, however long a start takes.
     cluster.nodes[2].start()?;
     cluster.nodes[2].wait_for_status(TIMEOUT).await?;
@@ -268,7 +285,7 @@ async fn diverge(fork: Fork) -> Result<()> {
     };
     set_owner(&cluster.nodes[holder], "alice", lost).await?;
     cluster.nodes[holder].kill()?;
-    kill_and_restore(&mut cluster.nodes[restored])?;
+    kill_and_restore(&mut cluster.nodes[restored], Restore::InPlace)?;
     for at in [restored, lagging] {
         cluster.nodes[at].start()?;
     }

@@ -326,6 +326,7 @@ impl Cluster {
                 self.seen.elections += u32::from(before != status.term);
             }
             Effect::Availability(availability) => node.availability = availability,
+            Effect::Volume(status) => assert_eq!(status.missing, None, "no disk has gone back"),
             Effect::Quarantine(divergence) => panic!("no disk has gone back: {divergence:?}"),
             Effect::Shedding(shedding) => {
                 let did = std::mem::replace(&mut node.sheds, shedding.is_some());

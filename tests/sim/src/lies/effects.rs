@@ -44,6 +44,7 @@ impl Cluster<'_> {
             ProcessEvent::StoreQuarantine => {
                 member.volume.quarantine = process.node.driver.divergence();
             }
+            ProcessEvent::StoreRecord => self.store_record(at),
             ProcessEvent::Proven(_) if process.is_disk_hanging => {}
             ProcessEvent::Proven(held) => member.volume.proven.push(held),
             ProcessEvent::CheckRollbackNoticed => self.check_rollback_noticed(at)?,
@@ -145,8 +146,12 @@ impl Cluster<'_> {
                 ));
                 self.check_vote_lost(at, status.rolled_back)?;
             }
+            Effect::Volume(status) => self.on_volume_status(at, &status)?,
             // The server doesn't wait for this file either.
-            Effect::Quarantine(_) => {
+            Effect::Quarantine(proof) => {
+                if proof.leader == id(at) {
+                    self.check_own_quarantine(at, proof.theirs)?;
+                }
                 self.schedule(at, (1_000, 20_000), ProcessEvent::StoreQuarantine);
             }
             // Clients don't repeat their writes, and go on calling members that the server would protect from them.

@@ -157,7 +157,7 @@ impl Cluster<'_> {
                 }
                 self.schedule_link(at, (1_000, 3_000), LinkEvent::Dial(to));
             }
-            LinkEvent::Ping => self.ping(at),
+            LinkEvent::Ping => self.ping(at)?,
             LinkEvent::Message(from, stream, outgoing, theirs)
                 if self.is_open(from, at, stream) =>
             {
@@ -167,6 +167,9 @@ impl Cluster<'_> {
                 self.receive(at, outgoing.into_input(id(from), stream), theirs)?;
             }
             LinkEvent::Removed(by) => {
+                if self.members[by].live().is_some() {
+                    self.return_statements(by, at)?;
+                }
                 if self.input(at, Input::RemovalClaimed(id(by)))? == Response::Removed {
                     self.tally.count(Occurrence::ToldOfRemoval);
                     self.exit_as_removed(at);
@@ -186,6 +189,9 @@ impl Cluster<'_> {
     fn dial(&mut self, from: usize, to: usize) -> Checked {
         let is_cut = self.is_cut(from, to);
         let is_down = self.members[to].live().is_none();
+        if !is_cut && !is_down {
+            self.return_statements(from, to)?;
+        }
         if is_cut || is_down || self.refuses_as_removed(to, from) {
             self.schedule_link(from, (90_000, 110_000), LinkEvent::Dial(to));
             if is_down && !is_cut {
@@ -243,22 +249,23 @@ impl Cluster<'_> {
         }
     }
 
-    fn ping(&mut self, at: usize) {
+    fn ping(&mut self, at: usize) -> Checked {
         self.schedule_link(at, (249_000, 251_000), LinkEvent::Ping);
         for to in self.running() {
             let link = *self.link(at, to);
             if link.stream.and(link.connected_at).is_none() || self.refuses_as_removed(to, at) {
                 continue;
             }
-            self.answer_ping(at, to);
+            self.answer_ping(at, to)?;
             let (held, peer) = (self.held_by(to), self.members[to].process());
             // A higher statement replaces the earlier one.
-            if peer.node.driver.held_index() >= self.histories.end(link.seen).index {
+            if peer.node.driver.held().at.index >= self.histories.end(link.seen).index {
                 let process = peer.number;
                 let link = self.link(at, to);
                 (link.seen, link.seen_in) = (held, process);
             }
         }
+        Ok(())
     }
 
     pub(super) fn send(&mut self, from: usize, to: usize, outgoing: Outgoing) -> Checked {
@@ -333,7 +340,8 @@ impl Cluster<'_> {
         if let Response::MessageRefused(error) = self.input(at, input)? {
             self.print(format_args!("{} refuses it: {error}", id(at)));
         }
-        if self.members[at].process().node.driver.divergence() != before {
+        let after = self.members[at].process().node.driver.divergence();
+        if after != before && after.is_some_and(|it| it.leader != id(at)) {
             self.tally.count(cause);
             self.check_quarantine(at, theirs)?;
         }

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raftery_driver::{Clients, Divergence};
+use raftery_driver::{Clients, Divergence, Input};
 use raftery_raft::{Instant, LogIndex, PROMISE_MAX, RaftConfig, RecoveredState, Term};
 use raftery_state::{Leadership, MemberRecord};
 
 use super::contact::Contact;
 use super::history::History;
 use super::links::Link;
+use super::protocol::Record;
 use super::{
     Checked, Cluster, ELECTION_TIMEOUT, Event, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
     disk_violation, id,
@@ -62,6 +63,7 @@ pub(super) struct Volume {
     pub(super) is_copy: bool,
     /// The histories that the member had held, as peers have proven since the restore.
     pub(super) proven: Vec<History>,
+    pub(super) record: Record,
     pub(super) has_rot: bool,
 }
 
@@ -71,6 +73,7 @@ impl Volume {
             disk: self.disk.copy(rng),
             was_restored: true,
             proven: Vec::new(),
+            record: self.record.clone(),
             ..*self
         }
     }
@@ -90,6 +93,8 @@ pub(super) struct Process {
     pub(super) number: u64,
     pub(super) node: Node<Call>,
     pub(super) handshakes: Handshakes,
+    /// Whether a round of reports is under way.
+    pub(super) is_asking: bool,
     /// The history in the snapshot that the node has received.
     pub(super) received_history: History,
     pub(super) turn_at: Option<Instant>,
@@ -164,6 +169,7 @@ impl Cluster<'_> {
             replaced: History::default(),
             is_copy: false,
             proven: Vec::new(),
+            record: Record::default(),
             has_rot: false,
         };
         self.members.push(Member {
@@ -201,10 +207,18 @@ impl Cluster<'_> {
         let mut node = Node::new(now, config, false, recovered, state, retention, renewal);
         let (last, applied) = (node.driver.raft().last_id(), node.state.applied());
         node.start(&mut InputCounts::default(), now, quarantine, is_restart);
+        let record = self.members[at].volume.record.clone();
+        (node.driver).step(now, Input::StoredEvidence(record.evidence));
+        if record.shows_copy {
+            node.driver.step(now, Input::Copied);
+        }
+        let mut handshakes = Handshakes::new(id(at), number);
+        handshakes.stored = record.statements;
         self.members[at].process = Some(Box::new(Process {
             number,
             node,
-            handshakes: Handshakes::new(id(at), number),
+            handshakes,
+            is_asking: false,
             received_history: History::default(),
             turn_at: None,
             is_disk_hanging: false,

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raftery_raft::{DiskRollback, Entry, Instant, MessageBody, Payload, PeerMessage, Term};
+use raftery_driver::VolumeStatus;
+use raftery_raft::{LogId, DiskRollback, Entry, Instant, MessageBody, Payload, PeerMessage, Term};
 use raftery_state::Leadership;
 use raftery_store::{KeyRange, RangeOp};
 
@@ -265,6 +266,24 @@ impl Cluster<'_> {
         require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
     }
 
+    /// Checks a member that has found its committed entries in conflict with this entry, which it had once held.
+    pub(super) fn check_own_quarantine(&mut self, at: usize, forgotten: LogId) -> Checked {
+        let what = format!("{} is quarantined for its own entry {forgotten}", id(at));
+        self.print(format_args!("{what}"));
+        self.tally.count(Occurrence::QuarantineByOwnStatement);
+        self.promises.has_quarantined = true;
+        let is_right = self.members[at].volume.was_restored && self.promises.has_forked;
+        require(is_right, NO_FALSE_QUARANTINE, || what.clone())?;
+        require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
+    }
+
+    pub(super) fn check_volume_status(&self, at: usize, status: &VolumeStatus) -> Checked {
+        let is_alarmed = status.missing.is_some() || status.is_waiting_copy;
+        require(!is_alarmed || !self.promises.replaced.is_empty(), NO_HARM, || {
+            format!("{} reports {status:?}", id(at))
+        })
+    }
+
     pub(super) fn check_vote_lost(&mut self, at: usize, evidence: Option<DiskRollback>) -> Checked {
         let member = &mut self.members[at];
         if evidence.is_none() && member.process().has_lost_vote {
@@ -275,7 +294,6 @@ impl Cluster<'_> {
             return Ok(());
         }
         let (was_restored, is_accused) = (member.volume.was_restored, member.process().is_accused);
-        self.begin_round(at);
         let what = format!("{} loses its vote: {evidence:?}", id(at));
         self.print(format_args!("{what}"));
         self.tally.count(Occurrence::VoteLost);

@@ -3,27 +3,47 @@
 
 use std::collections::BTreeMap;
 
-use raftery_driver::{Input, LogReport};
-use raftery_raft::{DiskRollback, MemberId};
+use raftery_driver::{Input, LogReport, Stamp, VolumeStatus};
+use raftery_raft::{DiskRollback, MemberId, Term};
 
 use super::member::{Call, Process};
 use super::{Checked, Cluster, Occurrence, ProcessEvent, id, number};
-use crate::handshake::Welcome;
+use crate::handshake::{Held, Welcome};
 
 /// The peers that will still be asked, and the reports of the others.
 pub(super) struct Round {
     waiting: Vec<usize>,
+    ended: Term,
     reports: BTreeMap<MemberId, LogReport>,
+}
+
+/// What the server keeps in the file `volume`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Record {
+    /// Whether the files are others than those that it names.
+    pub(super) shows_copy: bool,
+    pub(super) statements: BTreeMap<MemberId, Held>,
+    pub(super) evidence: BTreeMap<MemberId, Stamp>,
 }
 
 impl Process {
     /// Returns true if the member tells its administrator that acknowledged writes may be missing.
     pub(super) fn reports_loss(&self) -> bool {
-        self.node.driver.divergence().is_some()
+        let driver = &self.node.driver;
+        driver.divergence().is_some() || driver.volume_status().missing.is_some()
     }
 }
 
 impl Cluster<'_> {
+    /// The member `to` gets the statements that `from` has kept of it, in a handshake or with the notice of its removal.
+    pub(super) fn return_statements(&mut self, from: usize, to: usize) -> Checked {
+        let sender = self.members[from].process();
+        let statements = sender.handshakes.statements(&sender.node.driver, id(to));
+        let handshakes = &self.members[to].process().handshakes;
+        let inputs = handshakes.verify::<Call>(id(from), statements, false);
+        inputs.into_iter().try_for_each(|it| self.input(to, it).map(drop))
+    }
+
     /// The member `to` accepts the stream with this number, and answers its handshake.
     pub(super) fn accept(&mut self, from: usize, to: usize, stream: u64) -> Checked<Welcome> {
         let caller = self.members[from].process();
@@ -44,11 +64,40 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    pub(super) fn answer_ping(&mut self, from: usize, to: usize) {
+    pub(super) fn answer_ping(&mut self, from: usize, to: usize) -> Checked {
         let peer = self.members[to].process();
         let pong = peer.handshakes.pong(&peer.node.driver);
         let sender = self.members[from].process();
-        sender.handshakes.witness(id(to), pong);
+        let [holds, ..] = sender.handshakes.on_pong::<Call>(id(to), pong);
+        let membership = sender.node.driver.raft().membership().index;
+        if sender.handshakes.store(id(to), pong, membership) {
+            self.schedule(from, (1_000, 20_000), ProcessEvent::StoreRecord);
+        }
+        self.input(from, holds).map(drop)
+    }
+
+    pub(super) fn on_volume_status(&mut self, at: usize, status: &VolumeStatus) -> Checked {
+        self.print(format_args!("{} has {status:?}", id(at)));
+        self.schedule(at, (1_000, 20_000), ProcessEvent::StoreRecord);
+        if !self.members[at].process().is_asking {
+            self.begin_round(at);
+        }
+        if let Some(missing) = status.missing {
+            self.tally.count(match missing.is_overwritten {
+                true => Occurrence::LossReported,
+                false => Occurrence::WaitForMissingWrites,
+            });
+        }
+        self.check_volume_status(at, status)
+    }
+
+    pub(super) fn store_record(&mut self, at: usize) {
+        let member = &mut self.members[at];
+        let process = member.process.as_ref().expect("it runs");
+        let (status, record) = (process.node.driver.volume_status(), &mut member.volume.record);
+        record.shows_copy &= !status.is_current;
+        record.statements.clone_from(&process.handshakes.stored);
+        record.evidence.clone_from(&status.evidence);
     }
 
     /// A peer proves that it has seen a start which the member's restored volume has forgotten.
@@ -60,35 +109,39 @@ impl Cluster<'_> {
         self.input(at, claim).map(drop)
     }
 
-    /// A member can ask only those whose URLs it knows.
-    pub(super) fn begin_round(&mut self, at: usize) {
-        let node = &self.members[at].process().node;
-        let members = node.driver.raft().membership().members();
-        let known =
-            members.filter(|it| *it != id(at) && node.state.cluster.members.contains_key(it));
-        let mut waiting = Vec::from_iter(known.map(number));
+    fn begin_round(&mut self, at: usize) {
+        let process = self.members[at].process();
+        let question = process.node.driver.volume_status().question.clone();
+        process.is_asking = question.is_some();
+        let Some(question) = question else {
+            return;
+        };
+        let mut waiting = Vec::from_iter(question.members.into_iter().map(number));
         self.rng.shuffle(&mut waiting);
-        let reports = BTreeMap::new();
-        let round = ProcessEvent::Ask(Round { waiting, reports });
-        self.schedule(at, (1_000, 200_000), round);
+        let round = Round {
+            waiting,
+            ended: question.ended,
+            reports: BTreeMap::new(),
+        };
+        self.schedule(at, (1_000, 200_000), ProcessEvent::Ask(round));
     }
 
     /// Each peer reports at another moment, and the reports take time to arrive.
     pub(super) fn continue_round(&mut self, at: usize, mut round: Round) -> Checked {
         if let Some(peer) = round.waiting.pop() {
             if !self.is_cut(at, peer) && self.members[peer].live().is_some() {
-                let report = self.members[peer].process().node.driver.report_log();
-                round.reports.insert(id(peer), report);
+                let driver = &mut self.members[peer].process().node.driver;
+                round.reports.insert(id(peer), driver.report_log(self.now, round.ended));
+                self.end_turn(peer)?;
             }
             let pause = self.usually((100, 2_000), (20_000, 400_000));
             self.schedule(at, pause, ProcessEvent::Ask(round));
             return Ok(());
         }
         let (now, process) = (self.now, self.members[at].process());
-        if process.has_lost_vote {
-            process.node.driver.on_log_reports(now, round.reports);
-            self.begin_round(at);
-        }
-        self.end_turn(at)
+        process.node.driver.on_log_reports(now, round.reports);
+        self.end_turn(at)?;
+        self.begin_round(at);
+        Ok(())
     }
 }

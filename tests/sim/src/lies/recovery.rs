@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftery_driver::Input;
 use raftery_raft::{Instant, MemberId, Membership};
 use raftery_state::Leadership;
 
@@ -22,9 +23,13 @@ impl Cluster<'_> {
     /// Ends all faults. Returns true if the members agree again, and false if they need a person for that.
     pub(super) fn recover(&mut self) -> Checked<bool> {
         self.end_faults()?;
-        let since = self.now;
+        let mut since = self.now;
         let mut agree = true;
         while agree && !self.run_until(STANDSTILL_TIME, |it| it.has_recovered(since))? {
+            if self.accept_loss_if_asked()? {
+                since = self.now;
+                continue;
+            }
             agree = self.must_recover();
             require(
                 !agree || self.now.since(since) < RECOVERY_MAX,
@@ -61,6 +66,25 @@ impl Cluster<'_> {
         Ok(())
     }
 
+    /// Runs the command that copies print while they wait for a member that will not return.
+    fn accept_loss_if_asked(&mut self) -> Checked<bool> {
+        let is_absent = |id: &MemberId| self.members[number(*id)].live().is_none();
+        let is_waiting = |at: &usize| {
+            let status = self.members[*at].live().map(|it| it.node.driver.volume_status());
+            status.is_some_and(|it| it.is_waiting_copy && it.awaited.iter().any(is_absent))
+        };
+        let waiting = Vec::from_iter(self.running().into_iter().filter(is_waiting));
+        for at in &waiting {
+            self.print(format_args!("the administrator accepts the loss on {}", id(*at)));
+            self.tally.count(Occurrence::LossAccepted);
+            self.members[*at].volume.is_copy = false;
+            (self.promises.must_keep, self.promises.must_stay_whole) = (None, false);
+            self.promises.has_rollback_in_place = true;
+            self.input(*at, Input::AcceptLoss)?;
+        }
+        Ok(!waiting.is_empty())
+    }
+
     /// Returns true if the members must recover without a person.
     fn must_recover(&self) -> bool {
         if self.promises.must_stay_whole {
@@ -74,7 +98,7 @@ impl Cluster<'_> {
         !is_excused || self.can_elect(false) || self.can_elect(true)
     }
 
-    /// Returns true if a member names a loss that needs a forced recovery, or a copy waits for a voter that is gone.
+    /// Returns true if a member names a loss that needs a forced recovery.
     fn awaits_person(&self) -> bool {
         let is_lost = |history: History| {
             let voters = self.newest_membership().voters.into_iter().map(number);
@@ -86,8 +110,7 @@ impl Cluster<'_> {
         let is_loss_real = || self.promises.replaced.iter().copied().any(is_lost);
         self.members.iter().any(|member| {
             member.live().is_some_and(|it| {
-                (it.reports_loss() && it.node.driver.divergence().is_none() && is_loss_real())
-                    || (member.volume.is_copy && self.lacks_a_voter())
+                it.reports_loss() && it.node.driver.divergence().is_none() && is_loss_real()
             })
         })
     }

@@ -413,6 +413,7 @@ impl Cluster<'_> {
             member.volume = copy.copy(&mut self.rng);
             member.volume.replaced = replaced;
             member.volume.is_copy |= how == Restore::Files;
+            member.volume.record.shows_copy |= how == Restore::Files;
             self.promises.has_rollback_in_place |= !member.volume.is_copy;
             self.promises.replaced.push(replaced);
             let [old, new] =

@@ -79,6 +79,7 @@ impl World<'_> {
             Effect::Observed(Observed::Judged(_)) => self.report.windows += 1,
             Effect::Observed(Observed::HandedOver) => self.print(format_args!("{id} is slow")),
             Effect::Observed(Observed::WriteQueued) => self.report.queued += 1,
+            Effect::Volume(status) => assert_eq!(status.missing, None, "no disk has gone back"),
             Effect::Quarantine(proof) => {
                 return Err((NO_FALSE_ALARM, format!("{id} is quarantined: {proof:?}")));
             }
