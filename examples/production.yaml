@@ -51,8 +51,10 @@ spec:
   inheritedMetadata:
     labels: {team: shop}
   resources:
-    # No memory limit: all members hold the same data, so they would all be killed at the same time.
     requests: {cpu: "1", memory: 4Gi}
+    # A member fits its buffers to the limit, and the cluster rejects new keys before they fill it.
+    # See docs/guides/install.md#choose-a-memory-limit.
+    limits: {memory: 4Gi}
   auth:
     users:
     - {name: shop, read: [/shop/], write: [/shop/]}
