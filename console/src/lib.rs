@@ -12,6 +12,10 @@
 //!
 //! `overview`, `timeline` and `served` decide, and never wait. The browser's files are in `assets/`, and need no build. The
 //! futures of this crate stay on one thread, in a `LocalSet`.
+//!
+//! A page on the members would need sessions, a port and a certificate that browsers trust. A client reuses TLS, logins
+//! and port-forwards, and still works when the cluster doesn't. The service `Insight` is public, so later releases must
+//! keep it. etcd lacks it, so the console doesn't work with etcd.
 
 mod advice;
 mod archive;

@@ -1,5 +1,8 @@
 //! The `raftery-node` process: reads its configuration, starts logging, and runs the node until a
 //! signal stops it.
+//!
+//! On a small machine, one thread serves clients and peers, and runs Raft. Work that takes long must leave that thread,
+//! or heartbeats come late.
 
 mod allocator;
 mod bootstrap;

@@ -1,7 +1,8 @@
 //! The inputs of a pod template, and the hash that names it.
 //!
 //! The hash covers the inputs instead of the rendered template. So an operator that renders pods
-//! differently computes the same hash, and restarts nothing.
+//! differently computes the same hash, and restarts nothing. Its improvements to the template wait for
+//! the next rollout.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use raftery_config::oldest_release;

@@ -1,4 +1,6 @@
 //! Passes the requests on each port to its services.
+//!
+//! gRPC and HTTP share a port, because etcd's clients and probes expect both protocols on port 2379.
 
 use std::convert::Infallible;
 use std::sync::Arc;

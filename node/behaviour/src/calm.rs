@@ -3,6 +3,9 @@
 //! An idle cluster syncs rarely, and the members' reports of one sync arrive in different windows, where they can't
 //! be compared. So the last syncs of all members are compared here. An outlier costs no points: it ends the calm, so
 //! that every window is written and measured again.
+//!
+//! Most clusters are idle most of the time, and each lone write costs every member three syncs: the log, its seal and
+//! the store.
 
 use std::collections::BTreeMap;
 

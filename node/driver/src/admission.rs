@@ -6,6 +6,11 @@
 //! and counts a follower as one connection of each user whose writes it forwards.
 //!
 //! Small and large writes have a window each, so that neither kind waits here for the other.
+//!
+//! This serves the rule that slow is never worse than stopped: if a majority can exchange messages well within the
+//! election timeout, requests complete and renewed leases live. A limit in bytes would become seconds on a link with
+//! low bandwidth. The price is that a burst of writes in an idle cluster needs a few round trips until the window has
+//! grown.
 
 mod pauses;
 mod stragglers;

@@ -12,6 +12,10 @@
 //!
 //! Without a leader, a member in any state becomes `Leaderless`: no other member is known to do
 //! better.
+//!
+//! A member that is behind ends its streams, because an open watch without events looks like a quiet cluster. Clients
+//! move only when their stream ends, and taking a pod out of a Service closes no connection. A member that catches up
+//! after a start holds requests instead, because Go's client doesn't retry a refused write.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! Each batch of entries costs every member a sync and several messages, however small it is. A command that
 //! arrives meanwhile would wait for the disks anyway. If it waits here, it shares the next batch with
 //! others, and that batch also tells the followers the new commit index.
+//!
+//! On two cores under full load, the wait let a cluster serve about a tenth more requests. A load of few writers and
+//! many watchers got about a tenth less throughput.
 
 use std::time::Duration;
 

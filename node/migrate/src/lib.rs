@@ -19,6 +19,9 @@
 //! Each replacement is a rename, and each step recognises what it has done before. So after a crash, the
 //! next start begins at step 1 again. The store must not be opened before step 4: it would take old frames
 //! for incomplete writes, and erase them.
+//!
+//! IDs, lineage, votes, log indexes, revisions and the ledger's hashes stay the same. So a member that was behind
+//! catches up as after any restart.
 
 mod checkpoint;
 mod entries;

@@ -26,6 +26,10 @@
 //! (§4.3), ReadIndex (§6.4), leases based on promises (after §6.4.1), leadership transfer (§3.10),
 //! asynchronous storage writes (§10.2.1).
 //!
+//! Existing engines have no place for timers that follow measurements, for verdicts that travel with heartbeats, or
+//! for the choice of the next leader. raft-rs also depends on protobuf 2.28 (RUSTSEC-2024-0437), and lets a member's
+//! priority veto votes. openraft keeps timers and elections inside its own task.
+//!
 //! Where to look first:
 //! - Module `raft::persist`: why no vote and no acknowledgement is sent before
 //!   [`Raft::on_persisted`].

@@ -2,6 +2,9 @@
 //! each on a connection of its own: one for data, and one for control messages ([`Lane`]). Messages are sent in
 //! batches from bounded queues. If a queue is full, messages are dropped: Raft handles their loss, and no sender
 //! has to wait.
+//!
+//! Two streams of one connection would share TCP's queue, so heartbeats, votes and read confirmations would wait behind
+//! entries.
 
 mod access;
 mod arrival;

@@ -12,6 +12,9 @@
 //!
 //! The header has a fixed size, so that the driver reads it without decoding the command. A member that can't decode a command must exit, since skipping it would make the member
 //! diverge. Therefore new variants are only ever added at the end of [`Command`].
+//!
+//! Protobuf is not used, because it skips unknown fields. It would also need a second set of types, and a conversion
+//! for every write.
 
 use bytes::Bytes;
 use raftery_behaviour::Scoring;

@@ -4,6 +4,11 @@
 //! 0 ──── half: compact ──── new keys ── overwrites ── imports ──── deletes ──── limit
 //!                           └──────────── working memory ────────────┘  └ idle process and reserves
 //! ```
+//!
+//! All members hold the same index, so the kernel would kill all of them together, and again at each start. The memory
+//! of clients doesn't count here, or lists would cause compactions, which cause more lists. Overwrites are accepted for
+//! longer than new keys, because Kubernetes updates objects in order to delete them, and writes `compact_rev_key` in
+//! order to compact. No alarm is raised: NOSPACE fails health checks, and tells people and tools to look at the disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

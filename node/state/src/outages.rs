@@ -12,6 +12,10 @@
 //!
 //! Only a new value shows this. Messages from before an outage can still arrive after it: they wait in the
 //! sockets of a frozen process. So neither they nor the mere sign of a leader settle anything.
+//!
+//! If an outage counted, all short leases would end just when the cluster is back. Only stopping the clock would leave
+//! clients no time to reconnect. Restarting the leases with every leader, as etcd does, could keep them for ever,
+//! because Raftery moves leadership on purpose.
 
 use std::time::Duration;
 

@@ -1,5 +1,10 @@
 //! Decides by the size of the store when the alarm NOSPACE is raised, and how much history
 //! `--auto-compaction-mode=quota` gives up.
+//!
+//! No retention suits all applications: a short one breaks watchers that expect to resume, and a long one doesn't
+//! protect a cluster with a fast writer. So the leader compacts the older half of the history when the quota runs
+//! short. The half is measured in bytes, because half of the revisions may free nothing. It must free a tenth of the
+//! quota, or a store full of live data would lose its history in ever smaller steps.
 
 use crate::alarms::{AlarmKind, Alarms};
 

@@ -1,7 +1,15 @@
-//! A B+tree that orders the keys of the index, and counts the live ones in each subtree. See ADR 63.
+//! A B+tree that orders the keys of the index, and counts the live ones in each subtree.
 //!
 //! A key is live if its newest write is a put. The leaves hold only the positions of keys, so most methods take a
 //! function that returns the key at a position.
+//!
+//! Every range returns the number of all its keys, whatever its limit, so a list would take quadratic time if each page
+//! visited them. And a lock reads a prefix with a deleted key for each earlier holder. So each node also stores the
+//! newest revision at which a key below it was created or deleted. A read at that revision or later takes the count
+//! from the node, and skips the node if the count is zero.
+//!
+//! Members have different trees, so no result may depend on the visited keys. `--max-txn-keys` is therefore checked
+//! before a transaction is proposed.
 
 mod walk;
 

@@ -20,6 +20,9 @@
 //! last entry that was removed from it. Two operations move the base forward: a cut releases the
 //! segments that hold only entries up to an index, and a batch with a base (Raft installed a
 //! snapshot) empties the log and restarts it after that base.
+//!
+//! The library raft-engine is not used, because it is built for many Raft groups in one process, and needs a second log
+//! format.
 
 mod contents;
 mod create;

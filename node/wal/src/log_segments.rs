@@ -1,4 +1,8 @@
 //! The list of the log's segments, and which of them a cut may release.
+//!
+//! The log consists of the segments that exist. No second place says where it begins, so nothing can disagree with
+//! them. But if somebody deletes the lowest segments, the log looks as if it had been cut there. So a node refuses a
+//! log that begins after the last entry that its store has applied.
 
 use std::collections::VecDeque;
 

@@ -3,6 +3,8 @@
 //! A new file is filled with zeros once. A released segment's file needs no zeros: it is renamed to
 //! a temporary name, gets a header with a new salt and number, is synced, and is renamed again.
 //! Recovery ignores the temporary name, so a crash never leaves an unfinished segment.
+//!
+//! One segment is prepared ahead, so a member reports a full disk while it can still write.
 
 use std::io;
 use std::path::{Path, PathBuf};

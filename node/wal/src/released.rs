@@ -1,5 +1,8 @@
 //! Segments that the log no longer needs. Some still hold entries for lagging members; the others
 //! are kept to become the next segments.
+//!
+//! While a member fetches a snapshot of gigabytes, clients write more than memory can hold. Without the old segments,
+//! that member would need another snapshot, and would never catch up.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,7 @@
 //! The thread that writes the write-ahead log.
+//!
+//! It is not the thread that drives Raft, because a disk that hangs would then stop the member. It doesn't use
+//! `io_uring`, because dozens of entries already share a sync, and containers often forbid that interface.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -2,6 +2,11 @@
 //!
 //! This plan needs no quorum. It is separate from the plan for the membership, so that neither
 //! waits for the other.
+//!
+//! The operator issues certificates itself, so TLS needs no other software and can always be on. A member creates its
+//! keys on its own disk, because all pods of the `StatefulSet` could read keys in Secrets. The operator signs them
+//! through the admin port, whose certificate lasts as long as the CA, so a blank or expired member is still reachable.
+//! The members share that certificate, so only the pod's IP address tells the operator for whom it signs.
 
 mod issue;
 mod limited;

@@ -5,6 +5,7 @@
 //! its quota when it starts, so the quota only rises when the data needs it.
 //!
 //! Volumes never shrink, so they only take as much of a ResourceQuota as leaves room for a replacement.
+//! A cluster can only use as much as its smallest volume holds, so an expansion of some members would gain nothing.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! One ranking decides both who leaves a cluster with too many voters, and who may join one that
 //! has enough. Each such change improves the rank, so the changes come to an end.
+//!
+//! The goal comes from the cluster's own past, so an upgrade of the operator moves no member. If the status is lost
+//! while the spread is poor, the operator only reports the problem.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //! Kubernetes recreates pods at any time, for example in a drain. So the StatefulSet holds the last
 //! template that worked. A new template is only there while one pod, the canary, is created from
 //! it, and again once that pod has proven it.
+//!
+//! A canary only shows that a member starts and follows the leader. Defects that appear later, or only in a leader, can
+//! reach all pods.
 
 use std::time::Duration;
 

@@ -3,6 +3,10 @@
 //! The leader repeats the digest of the last declaration, and forgets it when a client changes a
 //! declared user or turns authentication off. So one comparison finds every difference. This plan is
 //! separate from the plan for the membership, so that neither waits for the other.
+//!
+//! All users are set with one request to the leader's admin port, which becomes one log entry. With etcd's API, the
+//! operator would need a root password, which a client could change. It would also need many requests, between which
+//! running clients would fail.
 
 use std::fmt;
 

@@ -3,6 +3,8 @@
 //! Server-side apply cannot refuse to take over an object, and it does not remove the fields of one
 //! that was created with POST. So an annotation lists the fields that the operator has set, much as
 //! with `kubectl apply`.
+//!
+//! A merge patch replaces a whole list, including the items that others have added.
 
 use kube::ResourceExt;
 use raftery_plan::ObjectVersion;

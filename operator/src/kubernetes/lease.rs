@@ -2,6 +2,9 @@
 //!
 //! Each write of the Lease has its resource version as a precondition. A replica measures all times
 //! on its own clock, so the clocks need not agree.
+//!
+//! Only one replica may delete pods and disks. `kube-lease-manager` 0.13 doesn't ensure that: it renews the Lease
+//! without a precondition, and reports no loss while the API server is unreachable.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

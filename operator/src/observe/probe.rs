@@ -1,4 +1,8 @@
 //! Asks the API server with a dry run whether it would admit the successor of a running pod.
+//!
+//! Admission rules change while a pod runs, and any copy of them is incomplete. So the operator's own checks decide
+//! only if no dry run is possible. The exception is a full `ResourceQuota`, which the operator judges itself, because a
+//! dry run also counts the running pod.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -2,6 +2,8 @@
 //!
 //! A cluster's status holds its slot before any pod changes. The count begins with a list from the
 //! API server, and then follows the operator's own writes. It never asks the cache, which may lag.
+//!
+//! There is no object for the fleet, because it could disagree with the statuses after a crash.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,8 @@
 //! Deployment `<name>-backup`: restores a backup into a new cluster, and then backs the cluster up.
+//!
+//! So the manifest is all that a restore needs, and nobody edits it during an outage. The operator needs no access to
+//! any cloud, a bucket that hangs can't hold up healing, and members hold no credentials for the bucket. The pod
+//! connects through the client Service, so it sees only the present lineage after a recovery (ADR 33).
 
 mod files;
 

@@ -1,4 +1,7 @@
 //! PodDisruptionBudget `<name>`: draining Kubernetes nodes never costs the cluster its quorum.
+//!
+//! The operator evicts voters instead of deleting them, and a voter is ready only if it can serve a linearizable read.
+//! So the budget also keeps a rollout and a drain together from taking the quorum.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

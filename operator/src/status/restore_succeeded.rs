@@ -2,6 +2,9 @@
 //!
 //! It is `Unknown` while a restore runs. The result stays until the annotation is removed. A dry run
 //! and a cancellation ask for no other data, so they have no condition.
+//!
+//! A cluster that has refused a restore still serves clients and heals itself. So the refusal changes neither `Ready`
+//! nor `Stalled`, on which alerts and scripts rely.
 
 use raftery_plan::restore::{Note, Phase, Request};
 

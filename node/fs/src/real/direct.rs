@@ -1,4 +1,11 @@
 //! Reads and writes that bypass the page cache.
+//!
+//! A sync of the write-ahead log is usually one such write of whole pages. For one page on ext4, that was up to four
+//! times as fast as `write` and `fdatasync`. The error of a failed write also belongs to this write, and not to a page
+//! that the kernel may have dropped in the meantime.
+//!
+//! The log's last page is written again, although it has acknowledged frames. If a power failure damages the whole
+//! sector, the log is repaired from the leader (ADR 14).
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};

@@ -3,6 +3,10 @@
 //! A new image is on trial until its pod is ready. If the release series may differ, init containers
 //! of that pod compare the two binaries, and the proven one raises the feature compatibility version
 //! to its own series. So the proven image can still open the files after the upgrade.
+//!
+//! A new series only opens files whose feature compatibility version is that of its predecessor, and tags such as
+//! `latest` and digests name no version. The operator never connects to the database, so it needs no driver, no
+//! `pods/exec` permission and no rule in a network policy.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -40,8 +40,8 @@ const STOPPED_MEMBER: &[&str] = &[
     "the circuit breaker is open",
     "The etcd watch stream was unexpectedly ended",
 ];
-/// A member that is behind ends its streams and refuses requests (ADR 29). A quiet watch then resumes at an old
-/// revision, which may be compacted (ADR 30).
+/// A member that is behind ends its streams and refuses requests. A quiet watch then resumes at an old
+/// revision, which may be compacted.
 const MEMBER_BEHIND: &[&str] = &[
     "this member cannot keep up with the cluster",
     "required revision has been compacted",
@@ -167,7 +167,7 @@ impl Tolerance {
         }
         let mut texts = SLOW_MACHINE.to_vec();
         let logs = String::from_iter(stage.cluster.nodes.iter().map(|node| node.log()));
-        // A member whose disk hangs closes its connections (ADR 29).
+        // A member whose disk hangs closes its connections.
         let has_hung = logs.contains("the threads of this member hang");
         if has_hung || stage.event == Event::RollingRestart {
             texts.extend(STOPPED_MEMBER);
