@@ -108,7 +108,11 @@ impl Handshakes {
         let committed = (welcome.committed).map(|stamp| Input::PeerCommitted(peer, stamp));
         let mut inputs = Vec::from_iter(committed);
         inputs.extend(self.verify(peer, welcome.statements, true));
-        inputs.push(Input::Connected(peer, welcome.process, welcome.leader_log_end));
+        inputs.push(Input::Connected(
+            peer,
+            welcome.process,
+            welcome.leader_log_end,
+        ));
         inputs.extend((welcome.rollback).map(|evidence| Input::RollbackClaimed(peer, evidence)));
         inputs
     }

@@ -222,7 +222,10 @@ async fn all_restored_volumes_resume_from_the_newest_snapshot() -> Outcome {
         }
     }
     set_owner(&cluster.nodes[0], "too late", 5).await?;
-    cluster.nodes.iter_mut().try_for_each(|it| kill_and_restore(it, Restore::InPlace))?;
+    cluster
+        .nodes
+        .iter_mut()
+        .try_for_each(|it| kill_and_restore(it, Restore::InPlace))?;
     // The third member arrives late, however long a start takes.
     cluster.nodes[2].start()?;
     cluster.nodes[2].wait_for_status(TIMEOUT).await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftery_driver::VolumeStatus;
-use raftery_raft::{LogId, DiskRollback, Entry, Instant, MessageBody, Payload, PeerMessage, Term};
+use raftery_raft::{DiskRollback, Entry, Instant, LogId, MessageBody, Payload, PeerMessage, Term};
 use raftery_state::Leadership;
 use raftery_store::{KeyRange, RangeOp};
 
@@ -279,9 +279,11 @@ impl Cluster<'_> {
 
     pub(super) fn check_volume_status(&self, at: usize, status: &VolumeStatus) -> Checked {
         let is_alarmed = status.missing.is_some() || status.is_waiting_copy;
-        require(!is_alarmed || !self.promises.replaced.is_empty(), NO_HARM, || {
-            format!("{} reports {status:?}", id(at))
-        })
+        require(
+            !is_alarmed || !self.promises.replaced.is_empty(),
+            NO_HARM,
+            || format!("{} reports {status:?}", id(at)),
+        )
     }
 
     pub(super) fn check_vote_lost(&mut self, at: usize, evidence: Option<DiskRollback>) -> Checked {

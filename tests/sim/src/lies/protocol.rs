@@ -41,7 +41,9 @@ impl Cluster<'_> {
         let statements = sender.handshakes.statements(&sender.node.driver, id(to));
         let handshakes = &self.members[to].process().handshakes;
         let inputs = handshakes.verify::<Call>(id(from), statements, false);
-        inputs.into_iter().try_for_each(|it| self.input(to, it).map(drop))
+        inputs
+            .into_iter()
+            .try_for_each(|it| self.input(to, it).map(drop))
     }
 
     /// The member `to` accepts the stream with this number, and answers its handshake.
@@ -94,7 +96,10 @@ impl Cluster<'_> {
     pub(super) fn store_record(&mut self, at: usize) {
         let member = &mut self.members[at];
         let process = member.process.as_ref().expect("it runs");
-        let (status, record) = (process.node.driver.volume_status(), &mut member.volume.record);
+        let (status, record) = (
+            process.node.driver.volume_status(),
+            &mut member.volume.record,
+        );
         record.shows_copy &= !status.is_current;
         record.statements.clone_from(&process.handshakes.stored);
         record.evidence.clone_from(&status.evidence);
@@ -131,7 +136,9 @@ impl Cluster<'_> {
         if let Some(peer) = round.waiting.pop() {
             if !self.is_cut(at, peer) && self.members[peer].live().is_some() {
                 let driver = &mut self.members[peer].process().node.driver;
-                round.reports.insert(id(peer), driver.report_log(self.now, round.ended));
+                round
+                    .reports
+                    .insert(id(peer), driver.report_log(self.now, round.ended));
                 self.end_turn(peer)?;
             }
             let pause = self.usually((100, 2_000), (20_000, 400_000));

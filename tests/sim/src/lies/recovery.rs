@@ -70,12 +70,17 @@ impl Cluster<'_> {
     fn accept_loss_if_asked(&mut self) -> Checked<bool> {
         let is_absent = |id: &MemberId| self.members[number(*id)].live().is_none();
         let is_waiting = |at: &usize| {
-            let status = self.members[*at].live().map(|it| it.node.driver.volume_status());
+            let status = self.members[*at]
+                .live()
+                .map(|it| it.node.driver.volume_status());
             status.is_some_and(|it| it.is_waiting_copy && it.awaited.iter().any(is_absent))
         };
         let waiting = Vec::from_iter(self.running().into_iter().filter(is_waiting));
         for at in &waiting {
-            self.print(format_args!("the administrator accepts the loss on {}", id(*at)));
+            self.print(format_args!(
+                "the administrator accepts the loss on {}",
+                id(*at)
+            ));
             self.tally.count(Occurrence::LossAccepted);
             self.members[*at].volume.is_copy = false;
             (self.promises.must_keep, self.promises.must_stay_whole) = (None, false);

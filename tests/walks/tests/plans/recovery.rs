@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, Lineage, Notes, Obstacle, Step};
+use raftery_plan::{ClusterView, Lineage, Notes, Obstacle, Role, Step};
 use raftery_walks::{Model, Power};
 
 use crate::{JOIN, assert_stalled, assert_steady, disks, identity, plan_with, run_until, steps};
@@ -48,6 +48,29 @@ fn the_operator_only_offers_a_recovery() {
     let command = "kubectl raftery recover demo -n default";
     assert_stalled(&model, Obstacle::QuorumLost, "demo-0", command);
     assert_eq!(steps(&mut model, 3600), "");
+}
+
+#[test]
+fn a_withheld_vote_is_explained_and_no_disk_is_wiped() {
+    let mut model = Model::founded(3);
+    set_majority(&mut model, Power::Down);
+    model.turn();
+    let mut running = Model::founded(3).observe();
+    for ordinal in 0..3 {
+        let own = identity(&mut running, ordinal);
+        (own.leader, own.role) = (None, Role::Follower);
+        own.withheld_vote = (ordinal == 1).then(|| "run `accept-loss`".to_owned());
+    }
+    model.pass(40);
+    let plan = plan_with(&model, |observed| *observed = running);
+    let advice = plan.advice.clone().unwrap_or_default();
+    assert_eq!(
+        (&plan.step, plan.stalled),
+        (&None, Some(Obstacle::QuorumLost))
+    );
+    for text in ["demo-1 reports: run `accept-loss`", "raftery recover demo"] {
+        assert!(advice.contains(text), "{advice}");
+    }
 }
 
 #[test]

@@ -15,7 +15,8 @@ use crate::rollback::wait_until_readmitted;
 /// Adds a voter through the first member.
 async fn add_voter(cluster: &mut Cluster, others: &[usize]) -> Result<()> {
     let urls = Vec::from_iter(others.iter().map(|at| cluster.nodes[*at].client_url()));
-    let etcdctl = raftery_e2e::etcd::Etcdctl::new(&urls).with_credentials(Some(cluster.pki().user()));
+    let etcdctl =
+        raftery_e2e::etcd::Etcdctl::new(&urls).with_credentials(Some(cluster.pki().user()));
     cluster.add_node();
     let new = cluster.nodes.len() - 1;
     let listed = others.iter().chain([&new]).map(|at| &cluster.nodes[*at]);
@@ -23,7 +24,10 @@ async fn add_voter(cluster: &mut Cluster, others: &[usize]) -> Result<()> {
     let node = &mut cluster.nodes[new];
     node.set("initial-cluster", &listed.join(","));
     let add = ["member", "add", &node.name, "--peer-urls", &node.peer_url()];
-    wait::until("the member is added", TIMEOUT, async || etcdctl.run(&add).await).await?;
+    wait::until("the member is added", TIMEOUT, async || {
+        etcdctl.run(&add).await
+    })
+    .await?;
     node.start()?;
     node.serves(TIMEOUT).await.map(drop)
 }
@@ -49,7 +53,8 @@ async fn a_restored_sole_member_does_not_split_its_grown_cluster() -> Outcome {
         (Restore::InPlace, false),
         (Restore::InPlace, true),
     ];
-    let run = async |trial| (restore_sole_member(trial).await).with_context(|| format!("{trial:?}"));
+    let run =
+        async |trial| (restore_sole_member(trial).await).with_context(|| format!("{trial:?}"));
     try_join_all(trials.map(run)).await?;
     Ok(())
 }
@@ -78,7 +83,10 @@ async fn restore_sole_member((how, restarts_peers): (Restore, bool)) -> Result<(
             wait::until("it follows or is quarantined", TIMEOUT, async || {
                 let is_quarantined = restored.log().contains(QUARANTINED);
                 let found = owner(restored).await.ok();
-                ensure!(found.as_deref() == (!is_quarantined).then_some("alice"), "{found:?}");
+                ensure!(
+                    found.as_deref() == (!is_quarantined).then_some("alice"),
+                    "{found:?}"
+                );
                 Ok(())
             })
             .await?;
@@ -88,7 +96,12 @@ async fn restore_sole_member((how, restarts_peers): (Restore, bool)) -> Result<(
         cluster.nodes[at].kill()?;
         cluster.nodes[at].start()?;
         check_owner(&cluster.nodes[at], "alice").await?;
-        ensure!(owner(&cluster.nodes[0]).await.ok().is_none_or(|it| it == "alice"));
+        ensure!(
+            owner(&cluster.nodes[0])
+                .await
+                .ok()
+                .is_none_or(|it| it == "alice")
+        );
     }
     Ok(())
 }

@@ -82,7 +82,10 @@ async fn copies_wait_for_the_intact_member_or_a_person() -> Outcome {
 async fn a_moved_volume_is_no_copy_once_it_has_caught_up() -> Outcome {
     let (mut cluster, _) = started().await?;
     cluster.nodes[0].kill()?;
-    let (data, old) = (cluster.nodes[0].data.clone(), cluster.directory().join("old"));
+    let (data, old) = (
+        cluster.nodes[0].data.clone(),
+        cluster.directory().join("old"),
+    );
     std::fs::rename(&data, &old)?;
     crate::rollback::copy_all(&old, &data)?;
     cluster.nodes[0].start()?;
@@ -114,7 +117,10 @@ async fn a_volume_in_another_pvc_counts_as_a_copy() -> Outcome {
     cluster.nodes[1].start()?;
     wait::until("the operator learns of the wait", TIMEOUT, async || {
         let why = tell(&cluster.nodes[0], "second").await?;
-        ensure!(why.contains(IS_COPY) && why.contains("accept-loss"), "{why}");
+        ensure!(
+            why.contains(IS_COPY) && why.contains("accept-loss"),
+            "{why}"
+        );
         Ok(())
     })
     .await?;
@@ -153,7 +159,10 @@ async fn a_proven_loss_lasts_until_a_forced_recovery() -> Outcome {
 
     cluster.nodes.iter_mut().try_for_each(Node::kill)?;
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
-    let status = format!("raftery status --endpoint {}", cluster.nodes[0].client_url());
+    let status = format!(
+        "raftery status --endpoint {}",
+        cluster.nodes[0].client_url()
+    );
     wait::until("the status names the loss", TIMEOUT, async || {
         let shown = crate::incident::unwrapped(&shell(&cluster, &status).await?);
         let texts = ["Acknowledged writes are missing", "--bump-revision"];
@@ -161,14 +170,23 @@ async fn a_proven_loss_lasts_until_a_forced_recovery() -> Outcome {
         Ok(())
     })
     .await?;
-    assert!(shell(&cluster, &status.replace("status", "accept-loss")).await.is_err());
+    assert!(
+        shell(&cluster, &status.replace("status", "accept-loss"))
+            .await
+            .is_err()
+    );
     for node in &cluster.nodes {
         assert!(owner(node).await.is_err(), "{} serves", node.name);
     }
 
     cluster.nodes.iter_mut().try_for_each(Node::kill)?;
     super::continue_from(&mut cluster.nodes[witness], "old").await?;
-    assert_eq!(cluster.nodes[witness].metric("raftery_member_missing_writes").await?, 0);
+    assert_eq!(
+        cluster.nodes[witness]
+            .metric("raftery_member_missing_writes")
+            .await?,
+        0
+    );
     Ok(())
 }
 
@@ -198,7 +216,15 @@ async fn a_stranger_cannot_stop_a_member_with_a_statement() -> Outcome {
         ..it
     });
     let index = held.index + 1_000;
-    for statement in [held, Held { stamp, ..held }, Held { index, stamp, ..held }] {
+    for statement in [
+        held,
+        Held { stamp, ..held },
+        Held {
+            index,
+            stamp,
+            ..held
+        },
+    ] {
         let mut stranger = Impostor::of(node, &status, 7).await?;
         stranger.hello.statements = vec![statement];
         stranger.send(vec![frame(&stranger, 0)]).await;
