@@ -15,7 +15,7 @@ kind: RaftCluster
 metadata:
   name: production
 spec:
-  version: "0.12.0"
+  version: "0.13.0"
   replicas: 5
   # Set it to false before you delete the cluster or its namespace.
   deletionProtection: true

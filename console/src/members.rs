@@ -148,6 +148,7 @@ impl Members {
     }
 
     /// Asks the addresses that have neither answered nor failed, such as those that the first answers have named.
+    /// Asks all members once more if their answers disagree.
     pub(crate) async fn poll_rest(&self) {
         let mut links = self.renew_links();
         links.retain(|link| matches!(link.contact.borrow().view, Err(None)));
@@ -159,6 +160,9 @@ impl Members {
             }
         };
         join_all(links.iter().map(poll)).await;
+        if self.sightings().may_be_split() {
+            join_all(self.answering().iter().map(|(_, link)| poll(link))).await;
+        }
     }
 
     pub(crate) async fn poll_quotas(&self) {
@@ -341,6 +345,7 @@ impl Members {
                     address,
                     id: None,
                     view: Err(None),
+                    earlier: Vec::new(),
                 }),
                 is_polled: Cell::new(false),
             }),
@@ -356,11 +361,12 @@ impl Members {
 
     async fn poll(&self, link: &Link) -> Result<(), Status> {
         let ask = async |channel| insight(channel).member(MemberRequest {}).await;
+        let earlier = Vec::from_iter(self.answering().into_iter().map(|(view, _)| view));
         let answer = self.call(link, CALL_TIMEOUT, ask).await;
         let view = answer.and_then(|answer| self.learn(answer.into_inner()));
         let contact = &mut *link.contact.borrow_mut();
         contact.id = view.as_ref().map(|view| view.id).ok().or(contact.id);
-        contact.view = view.clone().map_err(Some);
+        (contact.view, contact.earlier) = (view.clone().map_err(Some), earlier);
         view.map(drop)
     }
 

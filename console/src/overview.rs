@@ -8,6 +8,7 @@ mod histories;
 mod quotas;
 mod remedies;
 mod restores;
+mod split;
 mod states;
 mod symptoms;
 mod versions;
@@ -58,6 +59,8 @@ pub(crate) struct Contact {
     pub(crate) id: Option<u64>,
     /// The error is `None` during the first attempt.
     pub(crate) view: Result<Rc<MemberResponse>, Option<Status>>,
+    /// The responses of all members that were known when this attempt began.
+    pub(crate) earlier: Vec<Rc<MemberResponse>>,
 }
 
 /// The first page.
@@ -66,11 +69,13 @@ pub(crate) struct Contact {
 pub struct Overview {
     /// The name of the cluster.
     pub title: String,
+    /// Members have different histories. That is then the only finding.
+    pub is_split: bool,
     /// Whether clients can write.
     pub writes: Finding,
     /// In the order of their names.
     pub members: Vec<MemberRow>,
-    /// `None` until a member has answered.
+    /// `None` until a member has answered, and in a split cluster.
     pub storage: Option<Storage>,
     /// The quotas by prefix, in the order of their names.
     pub quotas: Vec<Quota>,
@@ -170,6 +175,9 @@ impl Overview {
 
 impl Sightings {
     pub(crate) fn overview(&self) -> Overview {
+        if let Some(split) = self.split() {
+            return self.overview_of_split(split);
+        }
         let reference = self.leader().or(self.newest.as_deref());
         let mut peers = Vec::from_iter(reference.iter().flat_map(|view| &view.members));
         peers.sort_by_key(|peer| (peer.name.len(), &peer.name, peer.id));
@@ -211,6 +219,7 @@ impl Sightings {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         Overview {
             title: self.title.clone(),
+            is_split: false,
             writes,
             members,
             storage: reference.map(|view| Storage {
@@ -412,3 +421,5 @@ mod diagnosis_test;
 mod overview_test;
 #[cfg(test)]
 mod remedies_test;
+#[cfg(test)]
+mod split_test;

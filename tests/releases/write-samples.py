@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, quotas, backup-restored and backup-gap.
+The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, quotas, exported, backup-restored and
+backup-gap. exported needs 0.12.0 or later, the package pymongo, and the path of mongod in RAFTERY_MONGOD.
 Several need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
 and the backups 0.7.0, idle 0.9.0, packed 0.10.0 and quotas 0.11.0. cluster lasts until the ledger has filled its first block.
 See README.md.
 """
 import base64
 import hashlib
+import importlib
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -182,11 +185,12 @@ def tombstones(root, members):
 
 
 @contextmanager
-def filled_etcd(directory: Path) -> Iterator[tuple[Member, list[str]]]:
+def filled_etcd(directory: Path, name: str = "etcd", host: str = "127.0.48.8") -> Iterator[tuple[Member, list[str]]]:
     """Runs an etcd that has a compaction, history and leases. Yields it with the leases."""
-    etcd = Member(directory, "etcd", "127.0.48.8")
+    etcd = Member(directory, name, host)
     flags = [f"--data-dir={etcd.data}", f"--listen-peer-urls={etcd.peer_url}", f"--listen-metrics-urls={etcd.metrics_url}"]
     flags += [f"--listen-client-urls={etcd.url}", f"--advertise-client-urls={etcd.url}"]
+    flags += [f"--name={name}", f"--initial-advertise-peer-urls={etcd.peer_url}", f"--initial-cluster={name}={etcd.peer_url}"]
     etcd.process = subprocess.Popen([Path(ETCDCTL).with_name("etcd"), *flags], stderr=subprocess.DEVNULL)
     try:
         etcd.wait_until_ready()
@@ -426,6 +430,46 @@ def packed(root: Path, members: list[Member]) -> None:
     pack("packed", root, members, commands)
 
 
+def exported(root: Path, members: list[Member]) -> None:
+    """A member takes over etcd's directory. Three others join, and one of them leaves. MongoDB has the ledger."""
+    pymongo, bson = importlib.import_module("pymongo"), importlib.import_module("bson.json_util")
+    first, uri = members[0], "mongodb://127.0.48.33:11482/raftery?directConnection=true"
+    with filled_etcd(root, first.name, "127.0.48.33") as (etcd, leases):
+        assert etcd.process
+        etcd.process.terminate()
+        etcd.process.wait()
+    with tempfile.TemporaryDirectory() as directory:
+        flags = ["--bind_ip=127.0.48.33", "--port=11482", "--nounixsocket", "--dbpath", tempfile.mkdtemp(dir=directory)]
+        with subprocess.Popen([os.environ["RAFTERY_MONGOD"], *flags], stdout=subprocess.DEVNULL) as mongod:
+            try:
+                database = pymongo.MongoClient(uri, serverSelectionTimeoutMS=120_000).raftery
+                database.command("ping")
+                Path(directory, "uri").write_text(uri)
+                export = [f"--ledger-mongodb-uri-file={directory}/uri"]
+                start([first], *export)
+                for count, member in enumerate(members[1:], 2):
+                    added = first.ctl("member", "add", member.name, f"--peer-urls={member.peer_url}")
+                    member.start(members[:count], "--initial-cluster-state=existing", *export)
+                    member.wait_until_ready()
+                    time.sleep(6)
+                first.ctl("member", "remove", f"{added['member']['ID']:x}")
+                commands = [*questions(first, leases), ["member", "list"]]
+                while not database.members.find_one({"left_at": {"$exists": True}}):
+                    time.sleep(1)
+                stored = {
+                    name: {"documents": list(database[name].find()), "indexes": list(database[name].list_indexes())}
+                    for name in sorted(database.list_collection_names())
+                }
+                (root / "mongodb.json").write_text(bson.dumps(stored, json_options=bson.CANONICAL_JSON_OPTIONS))
+                members[3].kill()
+                shutil.rmtree(members[3].data)
+                # etcd's log takes 128 MB.
+                shutil.rmtree(first.data / "member.imported/wal")
+                pack("exported", root, members[:3], commands)
+            finally:
+                mongod.kill()
+
+
 def backup_command(root: Path, verb: str, *more: str) -> list[str]:
     return [str(RAFTERY), "backup", verb, str(root / "objects"), *more]
 
@@ -572,6 +616,7 @@ SAMPLES = {
     "idle": (idle, (23, 24, 25)),
     "packed": (packed, (29, 30, 31)),
     "quotas": (quotas, (32,)),
+    "exported": (exported, (33, 34, 35, 36)),
     "backup-restored": (backup_restored, (26, 27)),
     "backup-gap": (backup_gap, (28,)),
 }

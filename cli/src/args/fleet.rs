@@ -66,9 +66,9 @@ pub(crate) struct LeverArgs {
     mut_args(require_finalize),
     after_help = "\
 Examples:
-  raftery upgrade demo -n shop --to 0.12.0
-  raftery upgrade -A -l tier=test --to 0.12.0 --dry-run
-  raftery upgrade -A --to 0.12.0 --max-concurrent 5
+  raftery upgrade demo -n shop --to 0.13.0
+  raftery upgrade -A -l tier=test --to 0.13.0 --dry-run
+  raftery upgrade -A --to 0.13.0 --max-concurrent 5
   raftery upgrade demo -n shop --finalize
   raftery upgrade --finalize --endpoint 10.0.0.1:2379"
 )]

@@ -12,8 +12,10 @@ pub(super) const NOTHING_TO_DO: &str = "Nothing to do.";
 pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> String {
     let mut findings = freshness.overview().into_iter().flat_map(|it| &it.findings);
     let worst = findings.find(|it| it.level >= Level::Warning);
+    // The operator may see only one side, and advise replacing the other.
+    let is_split = freshness.overview().is_some_and(|it| it.is_split);
     match (operators_next_action(cluster, freshness), worst) {
-        (action, Some(worst)) if action == NOTHING_TO_DO => {
+        (action, Some(worst)) if action == NOTHING_TO_DO || is_split => {
             format!("Resolve the problem \"{}\".", worst.title)
         }
         (action, None) if action == NOTHING_TO_DO => {

@@ -159,7 +159,8 @@ pub(crate) fn document(overview: &Overview) -> Value {
     json!({
         "writable": overview.writes.level == Level::Good,
         "writes": overview.writes,
-        "leader": leader(overview).map(|member| &member.name),
+        "split": overview.is_split,
+        "leader": leader(overview).filter(|_| !overview.is_split).map(|member| &member.name),
         "bestSurvivor": overview.best_survivor,
         "backup": overview.backup,
         "storage": storage,

@@ -34,6 +34,11 @@ const VERDICT: Column = ("LAST VERDICT", |m| m.last_verdict.clone());
 
 pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &mut Screen) {
     let status = &cluster.status;
+    if let Some(overview) = freshness.overview().filter(|it| it.is_split) {
+        // The operator may see only one side.
+        findings::summary(overview, str::to_owned, screen);
+        return findings::details(overview, str::to_owned, screen);
+    }
     if !cluster.has_status() {
         screen.paragraph("", &format!("{cluster}: no status"));
         show_freshness(freshness, screen);

@@ -43,6 +43,7 @@ pub(super) fn sightings(
                 address: format!("m{id}"),
                 id: None,
                 view: result,
+                earlier: Vec::new(),
             },
         )
     };

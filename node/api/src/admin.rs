@@ -187,6 +187,7 @@ impl Admin for AdminService {
             lineage: request.lineage,
             member_id: parse_member_id(request.member_id)?,
             creates_cluster: request.creates_cluster,
+            cluster_version: request.cluster_version,
         };
         self.handle
             .assign_identity(assignment)

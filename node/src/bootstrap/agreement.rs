@@ -4,6 +4,7 @@
 //! [`Stance`], and derives its own from the answers. A stance is a durable fact, so a lost, late or
 //! repeated answer does no harm. ADR 26 has the reasons.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -57,8 +58,10 @@ pub(super) enum Stance {
 /// What a peer has answered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
-    /// The peer didn't answer, or has another plan.
+    /// The peer didn't answer.
     None,
+    /// The peer has another plan. It may have or await data, while this node would begin empty.
+    OtherPlan { has_data: bool },
     /// The peer has no identity yet.
     Blank { incarnation: u64, stance: Stance },
     /// The peer is a member of a cluster with this node's token.
@@ -93,6 +96,8 @@ pub(super) struct Agreement {
     stance: Stance,
     /// The latest answer from each place. That of this node's own place stays `Answer::None`.
     answers: Vec<Answer>,
+    /// The peers that had or awaited data when they last answered. A restart of such a peer must not end the wait.
+    peers_with_data: BTreeSet<usize>,
     /// Since when a majority has been voting.
     majority_since: Option<Duration>,
     /// When the stance has last changed, or the node has started.
@@ -114,6 +119,7 @@ impl Agreement {
             place,
             incarnation,
             stance,
+            peers_with_data: BTreeSet::new(),
             majority_since: None,
             changed_at: now,
         };
@@ -134,6 +140,11 @@ impl Agreement {
         (0..self.plan.size()).filter(|place| self.disk_at(*place).is_none())
     }
 
+    /// Returns the places of peers whose data an empty cluster would lack. While there is one, this node doesn't vote.
+    pub(super) fn peers_with_data(&self) -> impl Iterator<Item = usize> {
+        self.peers_with_data.iter().copied()
+    }
+
     /// Returns the places of blank peers that have reached a cluster, and so found no other.
     pub(super) fn committed_elsewhere(&self) -> impl Iterator<Item = usize> {
         (0..self.plan.size()).filter(|place| {
@@ -151,6 +162,11 @@ impl Agreement {
     pub(super) fn on_answer(&mut self, now: Duration, place: usize, answer: Answer) -> Next {
         if matches!(self.stance, Stance::Founds(_)) {
             return Next::AskAgain;
+        }
+        if answer == (Answer::OtherPlan { has_data: true }) {
+            self.peers_with_data.insert(place);
+        } else if answer != Answer::None {
+            self.peers_with_data.remove(&place);
         }
         let before = self.stance.clone();
         let next = self.learn_of_cluster(place, answer);
@@ -194,7 +210,7 @@ impl Agreement {
                 self.follow(self.plan.cluster_id(&founders), Some(founders));
                 Next::AskAgain
             }
-            Answer::Blank { .. } | Answer::None => Next::AskAgain,
+            Answer::Blank { .. } | Answer::OtherPlan { .. } | Answer::None => Next::AskAgain,
         }
     }
 
@@ -211,6 +227,8 @@ impl Agreement {
 
     fn advance(&mut self, now: Duration) {
         match self.stance.clone() {
+            // To Paxos, a node that pauses is only slow.
+            Stance::Voting(_) if !self.peers_with_data.is_empty() => self.majority_since = None,
             Stance::Voting(vote) => {
                 let vote = self.next_vote(now, vote);
                 let chosen = self.chosen(&vote).filter(|chosen| self.is_one_of(chosen));
@@ -324,7 +342,9 @@ impl Agreement {
 
     fn disk_at(&self, place: usize) -> Option<u64> {
         match self.answers[place] {
-            Answer::None => (place == self.place).then_some(self.incarnation),
+            Answer::None | Answer::OtherPlan { .. } => {
+                (place == self.place).then_some(self.incarnation)
+            }
             Answer::Blank { incarnation, .. } | Answer::Member { incarnation, .. } => {
                 Some(incarnation)
             }
@@ -347,7 +367,9 @@ fn vote_in(answer: &Answer) -> Option<&Vote> {
             stance: Stance::Voting(vote),
             ..
         } => Some(vote),
-        Answer::Blank { .. } | Answer::Member { .. } | Answer::None => None,
+        Answer::Blank { .. } | Answer::Member { .. } | Answer::OtherPlan { .. } | Answer::None => {
+            None
+        }
     }
 }
 

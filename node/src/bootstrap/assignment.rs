@@ -3,7 +3,7 @@
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::RealFs;
 use raftery_replica::identity::{AssignError, Assignment};
-use raftery_state::MemberRecord;
+use raftery_state::{ClusterVersion, MemberRecord};
 use raftery_wal::WalIdentity;
 
 use super::beginning::Beginning;
@@ -51,6 +51,7 @@ pub(crate) fn write_assignment(
         lineage,
         member_id,
         creates_cluster,
+        cluster_version,
         ..
     } = assignment;
     let identity = WalIdentity {
@@ -70,11 +71,13 @@ pub(crate) fn write_assignment(
     } else {
         Vec::new()
     };
+    let highest = (config.cluster_version_max).unwrap_or(ClusterVersion::HIGHEST.0);
+    let version = cluster_version.map(|it| ClusterVersion(it.min(highest)));
     // The operator opens the new cluster for clients when all members vote.
     let log = FirstLog {
         identity,
         initial_members,
-        beginning: Beginning::Closed,
+        beginning: version.map_or(Beginning::Closed, Beginning::ClosedAt),
     };
     log.write(&RealFs, config, incarnation)
 }

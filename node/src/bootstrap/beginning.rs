@@ -19,6 +19,8 @@ pub(crate) enum Beginning {
     Open,
     /// The operator decides later.
     Closed,
+    /// The same, but the cluster keeps the version of one that it replaces. So an upgrade stays on trial.
+    ClosedAt(ClusterVersion),
     /// The cluster waits for `raftery import`.
     AwaitsImport,
     /// The cluster imports this source.
@@ -44,6 +46,7 @@ impl Beginning {
         let steps = match self {
             Self::Open => return vec![Command::OpenCluster],
             Self::Closed => return Vec::new(),
+            Self::ClosedAt(version) => return vec![Command::SetClusterVersion { version }],
             Self::AwaitsImport => vec![ImportStep::Await],
             Self::Imports { source, .. } => vec![ImportStep::Await, ImportStep::Begin(source)],
         };
@@ -65,7 +68,7 @@ impl Beginning {
     /// Returns the token that peers are told.
     pub(super) fn token(self, given: &str) -> String {
         match self {
-            Self::Open | Self::Closed => given.to_owned(),
+            Self::Open | Self::Closed | Self::ClosedAt(_) => given.to_owned(),
             Self::AwaitsImport => format!("{given}{SEPARATOR}awaited"),
             Self::Imports {
                 source,
@@ -107,6 +110,15 @@ pub(super) fn may_join(own_token: &str, cluster_token: &str) -> bool {
     };
     let is_contained = |own| revision(own).is_some() && revision(own) <= other.and_then(revision);
     own_given == given && own.is_none_or(is_contained)
+}
+
+/// Returns true if a node would begin empty, and must not do so beside this peer.
+///
+/// Another token sets a new cluster apart from a running one. But a cluster that took over etcd's data directories has
+/// derived its token from them, so a difference shows no such intent.
+pub(super) fn would_lack_data(own_token: &str, peer_token: &str, is_peer_blank: bool) -> bool {
+    let counts = |beginning: &str| is_peer_blank || beginning.starts_with(OF_MEMBER);
+    describe(own_token).is_none() && describe(peer_token).is_some_and(counts)
 }
 
 /// Says what a node with this token begins with. Returns `None` for an empty cluster.
@@ -161,6 +173,32 @@ mod tests {
             ("u".to_owned(), file(9), false),
         ] {
             assert_eq!(may_join(&own, &cluster), expected, "{own} {cluster}");
+        }
+    }
+
+    #[test]
+    fn only_an_empty_node_waits_for_a_peer_with_data() {
+        let (etcds, waiting) = (
+            importing("etcd-1", 9, true),
+            Beginning::AwaitsImport.token("t"),
+        );
+        let (file, mistyped) = (importing("t", 9, false), importing("u", 9, false));
+        for (own, peer, is_blank, expected) in [
+            ("t", &*file, true, true),
+            ("t", &waiting, true, true),
+            ("t", &mistyped, true, true),
+            ("t", &etcds, true, true),
+            ("t", &etcds, false, true),
+            ("t", &mistyped, false, false),
+            ("t", "u", true, false),
+            (&waiting, &file, true, false),
+            (&file, "t", true, false),
+        ] {
+            assert_eq!(
+                would_lack_data(own, peer, is_blank),
+                expected,
+                "{own} {peer}"
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use raftery_proto::peer::{self as proto, founding};
 
 use super::agreement::{Answer, Ballot, Proposal, Stance, Vote};
-use super::beginning::{describe, may_join};
+use super::beginning::{describe, may_join, would_lack_data};
 use super::plan::{Founders, Plan};
 
 /// Why a peer's answer doesn't count. The peer is asked again: it may be corrected or replaced.
@@ -22,12 +22,21 @@ pub(super) enum Mismatch {
          the wrong data, stop its nodes, and bootstrap them again with the same data as this one"
     )]
     OtherData { own: String, other: String },
+    #[error("it has or awaits data ({other}), but this node has none")]
+    HasData { other: String },
     #[error("it has other URLs in --initial-cluster; use the same list on all nodes")]
     Members,
     #[error("another node of --initial-cluster responds at this URL; correct the URL")]
     Place,
     #[error("its response is malformed")]
     Malformed,
+}
+
+impl Mismatch {
+    pub(super) fn answer(&self) -> Answer {
+        let has_data = matches!(self, Self::HasData { .. });
+        Answer::OtherPlan { has_data }
+    }
 }
 
 /// Encodes the stance of the node at `place` in the plan with the fingerprint `plan`.
@@ -64,6 +73,9 @@ pub(super) fn decode(
         let text = |import: Option<&str>| import.unwrap_or("nothing").to_owned();
         return Err(match own == other {
             true => Mismatch::Token,
+            false if would_lack_data(&plan.token, &answer.token, answer.cluster_id == 0) => {
+                Mismatch::HasData { other: text(other) }
+            }
             false if answer.cluster_id != 0 => Mismatch::OtherData {
                 own: text(own),
                 other: text(other),

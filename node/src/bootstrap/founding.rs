@@ -133,7 +133,7 @@ impl Founding<'_> {
             if self.log_limit.allows(&format!("{url} {reason}")) {
                 warn!(url, %reason, "cannot bootstrap a cluster with this peer; will retry");
             }
-            Answer::None
+            reason.answer()
         });
         match self.agreement.on_answer(now, peer, answer) {
             Next::AskAgain => self.ask(peer, Some(connection), self.pause()),
@@ -177,7 +177,20 @@ impl Founding<'_> {
         let dir = config.data_dir.display();
         let peers = self.agreement.committed_elsewhere();
         let peers: Vec<_> = peers.map(|at| &self.plan.members[at].name).collect();
+        let with_data = self.agreement.peers_with_data();
+        let with_data: Vec<_> = with_data.map(|at| &self.plan.members[at].name).collect();
         match self.agreement.stance() {
+            Stance::Voting(_) if !with_data.is_empty() => {
+                if self.log_limit.allows("data") {
+                    warn!(
+                        peers = ?with_data,
+                        "not bootstrapping an empty cluster, because these peers have or await data. To use that data, \
+                         restart this node with the same data and import flags as theirs, or with \
+                         --initial-cluster-state=existing if they already serve it. To start empty, restart them \
+                         without their data and import flags, or stop them and then restart this node"
+                    );
+                }
+            }
             Stance::Voting(_) if !peers.is_empty() && self.log_limit.allows("elsewhere") => warn!(
                 ?peers,
                 "these peers wait for an earlier cluster with this token, and will not bootstrap another. If that \

@@ -156,6 +156,7 @@ fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
     let ordinal = noted_founder(view).or_else(first)?;
     let incarnation = view.node(ordinal)?.incarnation;
     let (cluster_id, lineage) = incarnation.cluster_ids();
+    let restore = view.notes.restore.as_ref().filter(|it| it.refounds());
     let step = Step::AssignIdentity {
         id: incarnation.member_id(0),
         ordinal,
@@ -163,6 +164,7 @@ fn create_cluster(view: &ClusterView<'_>) -> Option<Decision> {
         cluster_id,
         lineage,
         creates_cluster: true,
+        cluster_version: restore.and_then(|it| it.cluster_version),
     };
     Some(Decision::step(
         step,

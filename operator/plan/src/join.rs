@@ -139,6 +139,7 @@ fn assign_identity(view: &ClusterView<'_>, learner: PlacedMember<'_>) -> Option<
         cluster_id: leader.cluster_id,
         lineage: leader.lineage,
         creates_cluster: false,
+        cluster_version: None,
     };
     Some(Decision::step(
         step,

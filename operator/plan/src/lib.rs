@@ -47,6 +47,7 @@ mod shortage;
 mod size;
 mod slot;
 mod spec;
+mod split;
 mod spread;
 mod step;
 mod stop;

@@ -14,7 +14,7 @@ use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
     audition, disks, expansion, fail_slow, founding, join, leadership, moved, placement,
-    quarantine, recovery, replace, restore, rollout, size, slot, stop, takeover, volumes,
+    quarantine, recovery, replace, restore, rollout, size, slot, split, stop, takeover, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
@@ -177,7 +177,8 @@ fn plan_for(
     view.refresh_quarantines();
     view.refresh_progress();
     let restoring = restore::plan(&view).or_else(|| restore::fence_attempt(&view));
-    let conflict = || founding::find_conflict(&view).filter(|_| restoring.is_none());
+    let conflict = || founding::find_conflict(&view).or_else(|| split::report(&view));
+    let conflict = || conflict().filter(|_| restoring.is_none());
     let blocked = observed.blocker.as_ref().map(report_blocker);
     if let Some(wait) = blocked.or_else(conflict) {
         return assemble(view, PlanState::Blocked, wait);

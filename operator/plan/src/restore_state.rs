@@ -37,6 +37,9 @@ pub struct Note {
     pub cause: Option<String>,
     /// The room that the old members had.
     pub room: Room,
+    /// The cluster version of the old members. The new ones keep it, so that an upgrade can still be rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_version: Option<u32>,
     /// Since when something has hindered this phase without a break.
     pub(crate) troubled_since: Option<Timestamp>,
     /// The UIDs of the claims to delete. An outdated note can therefore delete no others.
@@ -235,6 +238,8 @@ pub struct Seen {
     pub fenced_pods: BTreeSet<u32>,
     /// `status.lineage`, for a cluster of which no member responds.
     pub lineage: Option<Lineage>,
+    /// The cluster version according to the members, or else to the status.
+    pub cluster_version: Option<u32>,
     /// The present room.
     pub room: Room,
     /// Why this cluster cannot restore at all, with advice.

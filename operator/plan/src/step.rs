@@ -35,6 +35,8 @@ pub enum Step {
         cluster_id: ClusterId,
         lineage: Lineage,
         creates_cluster: bool,
+        /// The version at which a created cluster begins, unless that is the newest one.
+        cluster_version: Option<u32>,
     },
     /// Let a member continue alone under a new lineage, if it still has this one. `bump_revision`
     /// is 0 for a copy, which must not end the lineage of its original.

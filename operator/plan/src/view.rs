@@ -92,7 +92,7 @@ impl<'a> ClusterView<'a> {
     /// anything. So the word of one node only counts in a cluster of one.
     fn is_confirmed_leader(&self, leader: &'a Identity) -> bool {
         // During a pending recovery, it is not known which lineage counts.
-        if leader.role != Role::Leader || self.pending_recovery().is_some() {
+        if self.pending_recovery().is_some() {
             return false;
         }
         let voters = leader.members.iter().filter(|member| !member.is_learner);
@@ -102,10 +102,16 @@ impl<'a> ClusterView<'a> {
         {
             return false;
         }
-        self.majority_agrees(leader, |member, own| {
-            let follows = own.leader == Some(leader.member_id) && own.term == leader.term;
-            member.id == leader.member_id || (member.active && follows)
-        })
+        self.is_followed_by_majority(leader)
+    }
+
+    /// Returns whether this node leads, and a majority of the voters that it knows says so too.
+    pub(crate) fn is_followed_by_majority(&self, leader: &'a Identity) -> bool {
+        leader.role == Role::Leader
+            && self.majority_agrees(leader, |member, own| {
+                let follows = own.leader == Some(leader.member_id) && own.term == leader.term;
+                member.id == leader.member_id || (member.active && follows)
+            })
     }
 
     /// Returns whether `agrees` holds for the own reports of a majority of this leader's voters.

@@ -174,6 +174,7 @@ impl Writer<'_> {
                 cluster_id,
                 lineage,
                 creates_cluster,
+                cluster_version,
                 ..
             } => {
                 let request = admin::AssignRequest {
@@ -182,6 +183,7 @@ impl Writer<'_> {
                     lineage: lineage.0,
                     member_id: id.0,
                     creates_cluster,
+                    cluster_version,
                 };
                 node.assign(with_deadline(request)).await.map(drop)
             }

@@ -255,7 +255,6 @@ impl Pass<'_> {
             .ok()
     }
 
-    /// Takes the cluster version from the members, or from the status if none responds.
     fn check_downgrade(
         &self,
         desired: &DesiredCluster,
@@ -263,10 +262,7 @@ impl Pass<'_> {
         wanted: &Template,
         running: Option<&Template>,
     ) -> Result<(), Problem> {
-        let reported = snapshot.versions.values().map(|it| it.cluster_version);
-        let noted = self.status.cluster_version.as_ref();
-        let version = (reported.max()).or_else(|| noted?.current.try_into().ok());
-        let Some((running, version)) = running.zip(version) else {
+        let Some((running, version)) = running.zip(self.cluster_version(snapshot)) else {
             return Ok(());
         };
         // A version that this operator cannot run at all needs other advice.

@@ -49,6 +49,7 @@ impl Pass<'_> {
         });
         Seen {
             lineage: self.status.lineage.as_ref().and_then(|it| it.parse().ok()),
+            cluster_version: self.cluster_version(snapshot),
             room: room(desired, snapshot, template),
             unfit: why_unfit(
                 desired,
@@ -60,6 +61,13 @@ impl Pass<'_> {
             report,
             ..seen
         }
+    }
+
+    /// Takes the cluster version from the members, or from the status if none responds.
+    pub(super) fn cluster_version(&self, snapshot: &Snapshot) -> Option<u32> {
+        let reported = snapshot.versions.values().map(|it| it.cluster_version);
+        let noted = self.status.cluster_version.as_ref();
+        (reported.max()).or_else(|| noted?.current.try_into().ok())
     }
 }
 

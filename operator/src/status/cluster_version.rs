@@ -43,7 +43,7 @@ fn end(trial: &Trial, previous: Option<&Time>, now: Timestamp) -> Option<Time> {
 }
 
 /// Returns true if an upgrade is on trial.
-pub(super) fn is_on_trial(inputs: &StatusInputs<'_>) -> bool {
+fn is_on_trial(inputs: &StatusInputs<'_>) -> bool {
     let versions = inputs.snapshot.leaders_versions(inputs.view);
     versions.is_some_and(|it| it.trial.is_some())
 }

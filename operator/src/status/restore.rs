@@ -3,7 +3,6 @@
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::restore::{Note, Phase};
 
-use super::cluster_version::is_on_trial;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::restore_progress::progress;
@@ -16,11 +15,6 @@ pub(super) fn status(
 ) -> Option<RestoreStatus> {
     let note = inputs.plan.notes.restore.as_ref()?;
     let previous = previous.filter(|it| it.request == note.request.key && it.phase == phase(note));
-    let ends_trial = (is_on_trial(inputs) && matches!(note.phase, Phase::Proving | Phase::Proven | Phase::Fencing | Phase::Storing)).then(|| {
-        "The restored cluster starts at the newest cluster version. This ends the trial period, so the last \
-         upgrade can no longer be rolled back. To keep the earlier release, roll back first."
-            .to_owned()
-    });
     Some(RestoreStatus {
         request: note.request.key.clone(),
         phase: phase(note).into(),
@@ -41,7 +35,7 @@ pub(super) fn status(
             keys: proof.keys.into(),
             users: proof.users.into(),
             bytes: proof.bytes,
-            warnings: proof.warnings.into_iter().chain(ends_trial).collect(),
+            warnings: proof.warnings,
         }),
         revision_before: note.revision_before,
         undo: note.undo.clone().map(|last| RestoreUndo {

@@ -46,6 +46,8 @@ pub struct Assignment {
     /// Whether the node creates a new cluster with itself as the only voter. Otherwise it waits for a
     /// leader.
     pub creates_cluster: bool,
+    /// The version of the cluster that the new one replaces.
+    pub cluster_version: Option<u32>,
 }
 
 /// The reason why a node refused an assignment.

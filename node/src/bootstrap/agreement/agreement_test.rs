@@ -66,6 +66,30 @@ fn a_majority_founds_after_its_wait_and_a_minority_never() {
 }
 
 #[test]
+fn a_peer_with_data_holds_the_majority_until_it_has_none() {
+    let without_data = Answer::OtherPlan { has_data: false };
+    for (release, disks) in [(fresh(3), [1, 2, 3]), (without_data, [1, 2, 0])] {
+        let mut node = node(3);
+        node.on_answer(START, 2, Answer::OtherPlan { has_data: true });
+        for round in 0..4 {
+            agree(&mut node, WAIT_FOR_ALL * round, 1, 2);
+            node.on_answer(WAIT_FOR_ALL * round, 2, Answer::None);
+        }
+        assert_eq!(*node.stance(), Stance::Voting(Vote::default()));
+        node.on_answer(WAIT_FOR_ALL * 4, 2, release);
+        agree(&mut node, WAIT_FOR_ALL * 5, 1, 2);
+        assert_eq!(*node.stance(), founds(&disks));
+    }
+}
+
+#[test]
+fn a_node_that_is_held_joins_the_cluster_with_the_data() {
+    let mut node = node(3);
+    node.on_answer(START, 2, Answer::OtherPlan { has_data: true });
+    assert_eq!(node.on_answer(START, 1, member(7, None)), Next::Join);
+}
+
+#[test]
 fn a_new_ballot_repeats_the_latest_proposal_of_its_quorum() {
     let ballot = |round, place| Ballot {
         round,

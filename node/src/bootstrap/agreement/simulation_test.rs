@@ -9,6 +9,7 @@ use fastrand::Rng;
 use raftery_proto::peer::GetBootstrapInfoResponse as Response;
 
 use super::*;
+use crate::bootstrap::beginning::Beginning;
 use crate::bootstrap::codec;
 
 const SIZE_MAX: usize = 5;
@@ -24,6 +25,8 @@ enum Scenario {
     WipedDisks,
     /// Once all nodes are members, a minority loses its disks.
     WipedMinority,
+    /// The first node awaits an import, until it is restarted without that flag.
+    AwaitedImport,
 }
 
 #[derive(Debug)]
@@ -33,6 +36,8 @@ struct Node {
     /// The cluster of the log on the disk.
     log: Option<u64>,
     is_old_release: bool,
+    /// It only answers, because no other node has its plan.
+    awaits_import: bool,
     process: Option<Process>,
     /// Nodes talk only if they are on the same side.
     side: bool,
@@ -45,6 +50,8 @@ struct Process {
     in_flight: Vec<(usize, Option<Response>)>,
     /// The answers that c1f489c has collected.
     collected: BTreeMap<usize, Response>,
+    /// The last answer of the first node was that it awaits an import.
+    knows_of_import: bool,
 }
 
 struct World {
@@ -91,6 +98,7 @@ impl World {
             stance: Stance::Voting(Vote::default()),
             log: None,
             is_old_release: false,
+            awaits_import: false,
             process: None,
             side: false,
         }
@@ -159,6 +167,7 @@ impl World {
                 agreement: Agreement::new(self.now, plan, at, node.incarnation, stance),
                 in_flight: Vec::new(),
                 collected: BTreeMap::new(),
+                knows_of_import: false,
             });
             match node.is_old_release {
                 true => self.found_as_old_release(at),
@@ -172,7 +181,8 @@ impl World {
     }
 
     fn is_blank_and_up(&self, at: usize) -> bool {
-        self.nodes[at].process.is_some() && self.nodes[at].log.is_none()
+        let node = &self.nodes[at];
+        node.process.is_some() && node.log.is_none() && !node.awaits_import
     }
 
     fn happens(&mut self, one_in: u8) -> bool {
@@ -207,7 +217,10 @@ impl World {
         };
         let founding = codec::encode(self.fingerprint, peer, &node.stance);
         (!is_refused).then(|| Response {
-            token: self.plan.token.clone(),
+            token: match node.awaits_import {
+                true => Beginning::AwaitsImport.token(&self.plan.token),
+                false => self.plan.token.clone(),
+            },
             incarnation: node.incarnation,
             cluster_id: node.log.unwrap_or(0),
             caller_incarnation: bound.filter(|_| !is_behind).unwrap_or(0),
@@ -241,10 +254,23 @@ impl World {
             self.found_as_old_release(at);
             return true;
         }
+        if let Some(response) = response.as_ref().filter(|_| peer == 0) {
+            process.knows_of_import = response.token != self.plan.token;
+        }
         let answer = response.map_or(Answer::None, |r| {
-            codec::decode(&self.plan, peer, r).unwrap()
+            codec::decode(&self.plan, peer, r).unwrap_or_else(|mismatch| {
+                assert!(process.knows_of_import, "{mismatch}");
+                mismatch.answer()
+            })
         });
+        let before = process.agreement.stance().clone();
         let next = process.agreement.on_answer(self.now, peer, answer);
+        // It may still follow a cluster that others have founded.
+        if let (true, after @ Stance::Voting(_)) =
+            (process.knows_of_import, process.agreement.stance())
+        {
+            assert_eq!(*after, before, "a vote for an empty cluster");
+        }
         self.save_and_found(at);
         match next {
             Next::AskAgain => {}
@@ -406,6 +432,16 @@ fn simulate(seed: u64, size: usize, scenario: Scenario) -> (usize, bool) {
             world.run_calmly(&all);
             assert_eq!(world.clusters.len(), 1);
         }
+        Scenario::AwaitedImport => {
+            world.nodes[0].awaits_import = true;
+            world.run_calmly(&all);
+            world.run_calmly(&all[1..]);
+            assert!(world.clusters.is_empty(), "{:#?}", world.nodes);
+            // Nodes that restart and can't reach the first one may found the cluster.
+            world.run_with_faults(&[]);
+            (world.nodes[0].awaits_import, world.nodes[0].process) = (false, None);
+            world.check_all_become_members();
+        }
     }
     let first = world.clusters.values().next();
     let has_latecomers = first.is_some_and(|(founders, _)| founders.0.contains(&None));
@@ -443,6 +479,11 @@ fn nodes_of_c1f489c_never_found_a_second_cluster() {
 #[test]
 fn wiped_disks_never_share_a_member_id() {
     simulate_many(Scenario::WipedDisks, 400, |(clusters, _)| clusters > 1);
+}
+
+#[test]
+fn nodes_that_know_of_an_import_found_no_empty_cluster() {
+    simulate_many(Scenario::AwaitedImport, 100, |(_, latecomers)| latecomers);
 }
 
 #[test]

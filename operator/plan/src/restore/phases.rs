@@ -12,6 +12,7 @@ use crate::observed::{MachineState, Observed};
 use crate::restore_state::request::Request;
 use crate::restore_state::{Note, Order, Phase, Proof, Report};
 use crate::spec::Spec;
+use crate::split;
 use crate::view::ClusterView;
 
 /// A dry run suspends the retention for so long. A later confirmation repeats the proof.
@@ -161,6 +162,7 @@ fn begin(view: &ClusterView<'_>, request: &Request, earlier: Vec<String>) -> Not
         undo: None,
         cause: None,
         room: view.observed.restore.room,
+        cluster_version: None,
         troubled_since: None,
         old_claims: Vec::new(),
         absent: Vec::new(),
@@ -370,6 +372,7 @@ fn await_last_write(view: &ClusterView<'_>, note: &mut Note) -> Result<Option<Ph
     let claims = others.filter_map(|ordinal| view.claim(*ordinal));
     note.old_claims = claims.map(|claim| claim.version.uid.clone()).collect();
     (note.undo, note.cause, note.room) = (stored, None, view.observed.restore.room);
+    note.cluster_version = view.observed.restore.cluster_version;
 
     Ok(Some(Phase::Replacing))
 }
@@ -438,6 +441,8 @@ fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
         || (view.notes.recovery.iter()).any(|it| it.ended == asked)
     {
         "a recovery is in progress".to_owned()
+    } else if split::find(view).is_some() && !note.request.discards {
+        "the cluster has split, and the backup can hold only one of its histories".to_owned()
     } else if view.spec.replicas == 0 {
         "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
     } else if view.notes.failed_rollout.is_some() || view.observed.has_bad_secret {

@@ -38,6 +38,7 @@ pub async fn found(nodes: &[Node]) -> Result<()> {
         lineage: LINEAGE,
         member_id: FIRST_MEMBER_ID,
         creates_cluster: true,
+        cluster_version: None,
     };
     founder.admin()?.client().assign(identity).await?;
     let mut members = vec![founder];
@@ -85,6 +86,7 @@ async fn join(members: &[&Node], node: &Node, id: u64) -> Result<()> {
         lineage: cluster.lineage,
         member_id: id,
         creates_cluster: false,
+        cluster_version: None,
     };
     node.admin()?.client().assign(identity).await?;
     Ok(())

@@ -95,6 +95,34 @@ async fn a_majority_serves_and_a_latecomer_is_bound_once() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_majority_waits_for_a_founder_that_awaits_data() -> Outcome {
+    for keeps_import in [true, false] {
+        let mut cluster = Cluster::new(3)?;
+        let (importer, blank) = cluster.nodes.split_first_mut().expect("three nodes");
+        importer.set("wait-for-import", "true");
+        importer.start()?;
+        for node in &mut *blank {
+            node.start()?;
+            logs(node, "not bootstrapping an empty cluster").await?;
+        }
+        if keeps_import {
+            // The third node joins them without the flag.
+            blank[0].kill()?;
+            blank[0].set("wait-for-import", "true");
+            blank[0].start()?;
+            logs(&blank[1], "joining the cluster that the peers").await?;
+            assert!(!blank[1].wait_for_status(TIMEOUT).await?.open);
+        } else {
+            importer.kill()?;
+            assert!(blank[0].serves(Duration::from_secs(5)).await.is_err());
+            blank.iter_mut().try_for_each(Node::kill)?;
+            start_and_serve(blank).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_are_replaced_in_place_under_another_token() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let old = cluster_id(&cluster.nodes[0]).await?;

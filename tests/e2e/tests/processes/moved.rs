@@ -185,6 +185,7 @@ async fn a_learner_without_entries_is_neither_moved_nor_recovered() -> Outcome {
         lineage: 2,
         member_id: 3,
         creates_cluster: false,
+        cluster_version: None,
     };
     refuses(node, 0, 0).await?;
     node.admin()?.client().assign(identity).await?;

@@ -187,6 +187,18 @@ async fn a_killed_member_of_a4eb949_keeps_its_quotas() -> Outcome {
     Ok(check_opens_whole(&mut Sample::unpack("a4eb949/quotas", 1).await?).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_cluster_of_63ef9bf_keeps_passwords_and_rights() -> Outcome {
+    let mut sample = Sample::unpack("63ef9bf/users", 3).await?;
+    check_snapshot(&sample).await?;
+    Ok(check_opens_whole(&mut sample).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_member_of_63ef9bf_opens_whole() -> Outcome {
+    Ok(check_recovered("63ef9bf/recovered").await?)
+}
+
 /// Checks the sample of a member that has continued alone twice after an import.
 async fn check_recovered(name: &str) -> Result<()> {
     let mut sample = Sample::unpack(name, 1).await?;

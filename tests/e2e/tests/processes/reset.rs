@@ -8,6 +8,9 @@ use raftery_e2e::bare::{Cluster, Node, add_voter};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{etcd, wait};
 use raftery_proto::admin::{AssignRequest, OpenRequest, StatusResponse};
+use raftery_state::ClusterVersion;
+
+use crate::versions::wait_for_trial;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const FLAG: &str = "reset-data-of";
@@ -48,6 +51,7 @@ async fn members_erase_the_named_data_exactly_once() -> Outcome {
         lineage: 1,
         member_id: 1,
         creates_cluster: true,
+        cluster_version: None,
     };
     first.admin()?.client().assign(identity).await?;
     let open = async || Ok(first.admin()?.client().open(OpenRequest {}).await?);
@@ -62,6 +66,40 @@ async fn members_erase_the_named_data_exactly_once() -> Outcome {
         node.serves(TIMEOUT).await?;
         let pairs = etcd::read_locally(&node.client_url(), "key").await?;
         assert_eq!(Vec::from_iter(pairs.into_keys()), ["key-new"]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_keeps_the_trial_until_it_ends() -> Outcome {
+    const HIGHEST: u32 = ClusterVersion::HIGHEST.0;
+    const OLD: u32 = HIGHEST - 1;
+    let mut cluster = Cluster::new(1)?;
+    cluster.set("upgrade-delay", "1h");
+    cluster.start_managed().await?;
+    let node = &mut cluster.nodes[0];
+    let order = format!("{:x}/", node.wait_for_status(TIMEOUT).await?.cluster_id);
+    let identity = AssignRequest {
+        incarnation: restart(node, &order).await?.incarnation,
+        cluster_id: 1,
+        lineage: 1,
+        member_id: 1,
+        creates_cluster: true,
+        cluster_version: Some(OLD),
+    };
+    node.admin()?.client().assign(identity).await?;
+    let open = async || Ok(node.admin()?.client().open(OpenRequest {}).await?);
+    wait::until("the cluster is open", TIMEOUT, open).await?;
+    wait_for_trial(&cluster, OLD, Some(HIGHEST)).await?;
+
+    // A lower limit of the cluster version stands in for the earlier release.
+    for (supported, delay) in [(OLD, "1h"), (HIGHEST, "1s")] {
+        let node = &mut cluster.nodes[0];
+        node.set("test-cluster-version-max", &supported.to_string());
+        node.set("upgrade-delay", delay);
+        restart(node, &order).await?;
+        node.serves(TIMEOUT).await?;
+        wait_for_trial(&cluster, supported, None).await?;
     }
     Ok(())
 }

@@ -103,6 +103,7 @@ impl Model {
             is_set_fenced: self.statefulset.as_ref().is_some_and(|set| set.is_fenced),
             fenced_pods: fenced.map(|(ordinal, _)| *ordinal).collect(),
             lineage: restores.lineage.filter(|_| self.notes.founded),
+            cluster_version: Some(10),
             room: Room {
                 data_bytes_max: 1000,
                 ..Room::default()

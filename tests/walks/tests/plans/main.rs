@@ -26,6 +26,7 @@ mod scaling;
 mod scarcity;
 mod slots;
 mod slow;
+mod split;
 mod spread;
 mod takeover;
 mod users;

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use raftery_plan::restore::Phase;
-use raftery_plan::{Notes, Obstacle};
+use raftery_plan::{Notes, Obstacle, Step};
 use raftery_walks::{Flaw, GIB, Model, Power};
 
 use crate::{assert_stalled, assert_steady, disks, run_until, steps};
@@ -54,6 +54,28 @@ fn a_restore_survives_a_lost_status_at_each_step() {
         forgetful.notes = Notes::default();
         assert_serves(&mut forgetful, 1);
         assert_eq!(model.turn().stalled, None);
+    }
+}
+
+#[test]
+fn only_a_restored_cluster_begins_at_the_old_cluster_version() {
+    let first_version = |model: &mut Model| match run_until(model, "AssignIdentity").step {
+        Some(Step::AssignIdentity {
+            creates_cluster: true,
+            cluster_version,
+            ..
+        }) => cluster_version,
+        step => panic!("{step:?}"),
+    };
+    assert_eq!(first_version(&mut Model::new(3)), None);
+    for loses_status in [false, true] {
+        let mut model = Model::founded(3);
+        model.ask_for_restore("revision=5");
+        run_to(&mut model, Phase::Restoring);
+        if loses_status {
+            model.notes = Notes::default();
+        }
+        assert_eq!(first_version(&mut model), Some(10));
     }
 }
 

@@ -83,6 +83,7 @@ pub(super) async fn describe(
             error: ledger.error.clone().unwrap_or_default(),
         }),
         members: members.collect(),
+        membership: membership(handle).await,
         window_ms: handle.scoring().await.window_ms,
         process: Some(describe_process(handle, &certificates, recorder)),
         former_members: recorder.former_members(),
@@ -113,6 +114,15 @@ pub(super) async fn describe(
             .filter(|_| !handle.is_managed())
             .map(|path| path.display().to_string())
             .unwrap_or_default(),
+    })
+}
+
+async fn membership(handle: &Handle) -> Option<pb::Membership> {
+    let state = handle.running_cell().get()?.read_state().await;
+    let membership = &state.cluster.membership;
+    Some(pb::Membership {
+        members: membership.members().map(|id| id.0).collect(),
+        removed: membership.removed.iter().map(|id| id.0).collect(),
     })
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use raftery_config::oldest_release;
 use raftery_e2e::etcd::Etcdctl;
 use raftery_e2e::kube::{RaftCluster, Sandbox, Status};
 use raftery_e2e::outcome::Outcome;
@@ -22,7 +23,7 @@ const HIGHEST: u32 = ClusterVersion::HIGHEST.0;
 const PUT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a development cluster without the chart: CASE=operator-rollback-a4eb949 make soak"]
+#[ignore = "needs a development cluster without the chart: CASE=operator-rollback-63ef9bf make soak"]
 async fn members_and_operator_return_to_the_release() -> Outcome {
     let progress = Progress::default();
     let sandbox = Sandbox::new("e2e-rollback").await?;
@@ -46,12 +47,12 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
     progress.print("the release runs");
 
     upgrade_operator().await?;
-    upgrade_members(&demo, held, release).await?;
+    upgrade_members(&demo, held).await?;
     progress.print("the members run the new version");
     let replaced = demo.member_id(1).await?;
     plugin(&demo, &["replace", "demo-1"]).await?;
     wait_for_replacement(&demo, 1, &replaced).await?;
-    wait_for_version(&demo, held, release, has_trial).await?;
+    wait_for_version(&demo, held, has_trial).await?;
     progress.print("a member is replaced");
 
     // Without a trial, both releases have the same cluster version.
@@ -60,7 +61,7 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
         false => &["--allow-downgrade"],
     };
     change_version(&demo, release, flags).await?;
-    wait_for_version(&demo, held, release, false).await?;
+    wait_for_version(&demo, held, false).await?;
     progress.print("the members run the release again");
     let members = member_runs(&demo).await?;
     install_release().await?;
@@ -85,7 +86,7 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
 
     if has_trial {
         upgrade_operator().await?;
-        upgrade_members(&demo, held, release).await?;
+        upgrade_members(&demo, held).await?;
         finalize_and_refuse_a_downgrade(&demo, release).await?;
         progress.print("the trial has ended, and a downgrade is refused");
     }
@@ -93,7 +94,7 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
 }
 
 /// `held` is the cluster version of the release.
-async fn upgrade_members(demo: &RaftCluster, held: u32, release: &str) -> Result<()> {
+async fn upgrade_members(demo: &RaftCluster, held: u32) -> Result<()> {
     let members = member_runs(demo).await?;
     demo.patch(&json!({ "options": { "upgradeDelay": "7d" } }))
         .await?;
@@ -103,7 +104,7 @@ async fn upgrade_members(demo: &RaftCluster, held: u32, release: &str) -> Result
         "a member has restarted"
     );
     change_version(demo, VERSION, &[]).await?;
-    wait_for_version(demo, held, release, held < HIGHEST).await
+    wait_for_version(demo, held, held < HIGHEST).await
 }
 
 async fn finalize_and_refuse_a_downgrade(demo: &RaftCluster, release: &str) -> Result<()> {
@@ -158,12 +159,7 @@ async fn change_version(demo: &RaftCluster, version: &str, flags: &[&str]) -> Re
     wait_until_healthy(demo).await.map(drop)
 }
 
-async fn wait_for_version(
-    demo: &RaftCluster,
-    current: u32,
-    oldest_release: &str,
-    has_trial: bool,
-) -> Result<()> {
+async fn wait_for_version(demo: &RaftCluster, current: u32, has_trial: bool) -> Result<()> {
     wait::until("the status has the version", READY_LIMIT, async || {
         let version = demo.status().await?.cluster_version;
         let trial = &version["trial"];
@@ -171,7 +167,8 @@ async fn wait_for_version(
             true => trial["next"] == HIGHEST && trial["endsAt"].is_string(),
             false => trial.is_null(),
         };
-        let is_right = version["current"] == current && version["oldestRelease"] == oldest_release;
+        let is_right =
+            version["current"] == current && version["oldestRelease"] == oldest_release(current);
         ensure!(is_right && is_trial_right, "{version}");
         Ok(())
     })

@@ -32,9 +32,9 @@ const SETTLING: Duration = Duration::from_secs(2);
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds an earlier release: CASE=rollback-a4eb949 make soak"]
-async fn an_upgrade_from_a4eb949_is_rolled_back_by_default() -> Outcome {
-    Ok(upgrade_and_roll_back("a4eb949", 10, None).await?)
+#[ignore = "builds an earlier release: CASE=rollback-63ef9bf make soak"]
+async fn an_upgrade_from_63ef9bf_is_rolled_back_by_default() -> Outcome {
+    Ok(upgrade_and_roll_back("63ef9bf", 10, None).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,14 +1,79 @@
-//! The ledger of 55d917d gives the same scores and the same documents, and this build continues it.
+//! The ledgers of earlier releases give the same scores and the same documents, and this build continues them.
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
+use mongodb::bson::{Document, doc};
 use raftery_e2e::environment::checkout;
 use raftery_e2e::mongo::{self, MongodbServer};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::{http, wait};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Sample, TIMEOUT};
+use super::{Sample, TIMEOUT, check_opens_whole};
 use crate::ledger_verified::verify;
+
+/// A collection in `mongodb.json`.
+#[derive(Deserialize)]
+struct Collection {
+    documents: Vec<Document>,
+    indexes: Vec<Document>,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_and_the_documents_of_63ef9bf_open_whole() -> Outcome {
+    let mut sample = Sample::unpack("63ef9bf/exported", 3).await?;
+    let directory = sample.cluster.directory().to_owned();
+    let stored = std::fs::read(directory.join("mongodb.json"))?;
+    let stored: BTreeMap<String, Collection> = serde_json::from_slice(&stored)?;
+    let mongodb = MongodbServer::start()?;
+    let uri = mongodb.uri();
+    let database = mongodb::Client::with_uri_str(&uri)
+        .await?
+        .database("raftery");
+    let ping = async || Ok(database.run_command(doc! { "ping": 1 }).await?);
+    wait::until("MongoDB responds", 4 * TIMEOUT, ping).await?;
+    for (name, Collection { documents, indexes }) in &stored {
+        (database.run_command(doc! { "createIndexes": name, "indexes": indexes })).await?;
+        (database.collection::<Document>(name).insert_many(documents)).await?;
+    }
+    // The documents of the members name their cluster by its token.
+    let token = stored["members"].documents[0].get_str("cluster")?;
+    sample.cluster.set("initial-cluster-token", token);
+    sample.cluster.export_to(&uri)?;
+    check_opens_whole(&mut sample).await?;
+
+    // Each new leader adds its scoring settings.
+    wait::until("the export continues", 2 * TIMEOUT, async || {
+        let (leader, status) = sample.cluster.leader(TIMEOUT).await?;
+        let node = &sample.cluster.nodes[leader];
+        // An idle cluster would hold its batches back.
+        node.client().await?.put("awake", "", None).await?;
+        let newest = mongo::newest_rows(&uri, "scorings", 1).await?;
+        let term = mongo::number(newest.first().context("no settings")?, "term")?;
+        ensure!(term.cast_unsigned() == status.term, "term {term}");
+        Ok(())
+    })
+    .await?;
+    for (name, collection) in &stored {
+        let found = mongo::rows(&uri, name).await?;
+        for document in &collection.documents {
+            assert!(found.contains(document), "{name} has lost {document}");
+        }
+    }
+    for node in &sample.cluster.nodes {
+        let report = verify(node, &directory.join("mongodb-uri")).await?;
+        assert_eq!(
+            json!([report["differences"], report["gaps"]]),
+            json!([[], []])
+        );
+        assert!(report["documents"].as_u64() > Some(stored["rewards"].documents.len() as u64));
+        let status = node.admin()?.status().await?;
+        assert_eq!(status.rolled_back, "", "{} has lost its vote", node.name);
+    }
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ledger_of_55d917d_keeps_scores_and_documents() -> Outcome {

@@ -53,7 +53,7 @@ async fn newest_release() -> Result<String> {
         git.args(
             entry
                 .path()
-                .join("surface.txt")
+                .join("values.yaml")
                 .exists()
                 .then(|| entry.file_name()),
         );
