@@ -19,6 +19,11 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 /// Exit code for data that another build has written. The operator never replaces a disk because of it.
 const EXIT_UNKNOWN_VERSION: u8 = 14;
 
+/// kubeadm deletes `member`, and copies its backup over the other files, among which newer ones stay.
+const KUBEADM_ADVICE: &str = ". If a failed kubeadm upgrade has rolled back this directory, it has mixed old and new \
+    files. Its copy from before the upgrade is in /etc/kubernetes/tmp/kubeadm-backup-etcd-* on the host, and can \
+    replace the whole directory; see \"Recover from a failed upgrade\" in docs/guides/kubeadm.md";
+
 /// Why the node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunError {
@@ -128,6 +133,15 @@ impl RunError {
         let cause = format!("{:#}{general}", anyhow::Error::new(self));
         let message = format!("{}. {advice}", cause.trim_end_matches('.'));
         Self::Advised { message, code }
+    }
+
+    /// Returns the advice for damage if the node may be kubeadm's, which starts it under the name `etcd`.
+    pub(crate) fn kubeadm_advice(&self) -> &'static str {
+        let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+        match self.exit_code() == 12 && program.ends_with("etcd") {
+            true => KUBEADM_ADVICE,
+            false => "",
+        }
     }
 
     /// Returns the general advice that follows an error without commands of its own.

@@ -165,7 +165,11 @@ fn run(config: NodeConfig, reset: Option<&ResetOrder>) -> anyhow::Result<ExitCod
         Err(RunError::FirstStart(error)) => refuse_settings(&error),
         Err(error) => {
             let (code, remedy) = (error.exit_code(), error.remedy());
-            tracing::error!("node failed: {:#}{remedy}", anyhow::Error::new(error));
+            let kubeadm = error.kubeadm_advice();
+            tracing::error!(
+                "node failed: {:#}{remedy}{kubeadm}",
+                anyhow::Error::new(error)
+            );
             ExitCode::from(code)
         }
     })

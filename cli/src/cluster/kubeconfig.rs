@@ -3,6 +3,10 @@
 //! kube's own loader is of no use behind a proxy: it compares `NO_PROXY` with the address of the
 //! proxy instead of the server's, and fails if that list has an empty entry.
 
+use std::io::ErrorKind;
+use std::os::unix::fs::FileTypeExt;
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, anyhow};
 use k8s_openapi::ByteString;
 use kube::Config;
@@ -12,6 +16,14 @@ use super::proxy;
 use crate::args::KubeArgs;
 
 pub(super) fn load(args: &KubeArgs) -> Result<Config> {
+    // kube would read a file of any size. A pipe can be read only once.
+    let is_pipe = |path: &&PathBuf| path.metadata().is_ok_and(|it| it.file_type().is_fifo());
+    if let Some(path) = args.kubeconfig.as_ref().filter(|path| !is_pipe(path))
+        && let Err(error) = raftery_fs::read_at_most(path, raftery_fs::CREDENTIALS_MIB_MAX)
+        && error.kind() == ErrorKind::FileTooLarge
+    {
+        return Err(anyhow!("--kubeconfig={}: {error}", path.display()));
+    }
     let file = match &args.kubeconfig {
         Some(path) => Kubeconfig::read_from(path),
         None => Kubeconfig::read(),

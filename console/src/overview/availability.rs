@@ -64,7 +64,7 @@ impl Sightings {
             .views()
             .any(|it| it.stored_memory.is_some_and(|it| it.is_full))
         {
-            cannot("The keys have reached a member's memory limit. New keys and leases are rejected. Deletes and compactions work.")
+            cannot("A member has reached its memory limit. New keys and leases are rejected. Deletes and compactions work.")
                 .with_runbook("RafteryMemoryFull")
         } else if self.since_commit > pause_max {
             cannot(&format!(

@@ -57,8 +57,14 @@ impl Sightings {
     pub(super) fn stored_memory(&self) -> Option<Finding> {
         let (view, memory) = self
             .views()
-            .filter_map(|view| Some((view, view.stored_memory.filter(|it| it.is_nearly_full)?)))
+            .filter_map(|view| Some((view, view.stored_memory?)))
+            .filter(|(_, memory)| memory.is_nearly_full || memory.is_full)
             .max_by_key(|(view, memory)| (memory.is_full, view.revision))?;
+        if memory.is_full && memory.bytes < memory.bytes_max {
+            let title = "A member's process has nearly reached its memory limit";
+            let text = "The keys would fit. Raise the memory limit, or restart the member that the log names.";
+            return Some(Finding::new(Level::Bad, title, text).with_runbook("RafteryMemoryFull"));
+        }
         let (level, title, runbook) = match memory.is_full {
             true => (
                 Level::Bad,

@@ -248,6 +248,7 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Tenant(100, 50), "RafteryPrefixQuotaFull", ["tenants is 100 % full", "New keys are rejected", USAGE]),
         (Members(|it| fill_memory(it, 160)), "RafteryMemoryNearlyFull", ["close to the memory limit", "rejected at 180Mi", USAGE]),
         (Members(|it| fill_memory(it, 180)), "RafteryMemoryFull", ["reached the memory limit", "up to 30Mi", "`raftery compact 77 --endpoint m1`"]),
+        (Members(|it| { fill_memory(it, 160); it.stored_memory.as_mut().unwrap().is_full = true; }), "RafteryMemoryFull", ["process has nearly reached", "keys would fit", "restart the member"]),
         (Members(|it| { fill_memory(it, 204); it.is_open = false; }), "RafteryMemoryFull", ["reached the memory limit", "204Mi of 256Mi", "run it again"]),
         (Members(|it| on_m2(it, |it| it.volume_free_bytes = 400 << 20)), "RafteryVolumeNearlyFull", ["Low disk space on m2", "400Mi of 8Gi", USAGE]),
         (Members(|it| on_m2(it, full_disk)), "RafteryVolumeNearlyFull", ["Disk full on m2", "0B of 8Gi", USAGE]),

@@ -13,6 +13,7 @@ use crate::old_settings;
 use crate::old_urls::warn_of_old_urls;
 use crate::options::Options;
 use crate::other_settings::{self, OtherSettings};
+use crate::yaml_limits;
 
 impl Options {
     /// Parses a YAML file, which may be empty. Skips keys that aren't fields.
@@ -28,7 +29,8 @@ pub(crate) fn parse_file(
     path: &Path,
     warnings: &mut Vec<String>,
 ) -> Result<(Options, OtherSettings), UsageError> {
-    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
+    let text =
+        raftery_fs::read_at_most(path, yaml_limits::MIB_MAX).and_then(|bytes| decode(&bytes));
     let text = text.map_err(|error| UsageError::ReadFile {
         path: path.to_owned(),
         error,

@@ -43,6 +43,7 @@ mod remedy;
 mod tls;
 mod url;
 mod values;
+mod yaml_limits;
 
 pub use auth::{AuthConfig, JwtConfig, TokenKind};
 pub use cluster_start::ClusterStart;

@@ -148,7 +148,8 @@ impl FromStr for LogRotation {
             maxbackups: Option<usize>,
         }
         // JSON is a subset of YAML.
-        let json: Json = serde_yaml::from_str(text).map_err(|error| ValueError::LogRotation {
+        let json = crate::yaml_limits::check(text).and_then(|()| serde_yaml::from_str(text));
+        let json: Json = json.map_err(|error| ValueError::LogRotation {
             text: text.to_owned(),
             why: error.to_string(),
         })?;

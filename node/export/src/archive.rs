@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use crate::document::{Id, REWARDS_COLLECTION};
 use crate::error::{ExportError, is_full};
-use crate::tls::MongodbTls;
+use crate::tls::{MongodbTls, read_credentials};
 use crate::uri::parse_uri;
 
 /// The database if the connection string names none.
@@ -87,7 +87,8 @@ impl Archive {
         tls: &MongodbTls,
         lineage: &str,
     ) -> Result<Self, ExportError> {
-        let read = tokio::fs::read_to_string(path).await;
+        let read = read_credentials(path).await;
+        let read = read.and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other));
         // The error for a missing file would quote the password.
         if read.is_err() && path.to_string_lossy().contains("://") {
             let why = "expected the path of a file, but got a connection string; save it in a file";

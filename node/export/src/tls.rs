@@ -28,10 +28,10 @@ impl MongodbTls {
             Some(Tls::Enabled(tls)) if tls.allow_invalid_certificates != Some(true) => tls,
             Some(Tls::Enabled(_) | Tls::Disabled) => return Err(ExportError::TlsRequired),
         };
-        // The driver would report a missing certificate as an unreachable server.
+        // The driver would report a missing certificate as an unreachable server, and would read a file of any size.
         for path in self.ca_file.iter().chain(&self.cert_key_file) {
-            let opened = tokio::fs::File::open(path).await;
-            opened.map_err(|source| ExportError::TlsFile {
+            let read = read_credentials(path).await;
+            read.map_err(|source| ExportError::TlsFile {
                 path: path.clone(),
                 source,
             })?;
@@ -41,6 +41,12 @@ impl MongodbTls {
         options.tls = Some(Tls::Enabled(tls));
         Ok(())
     }
+}
+
+pub(crate) async fn read_credentials(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
+    let path = path.to_owned();
+    let read = move || raftery_fs::read_at_most(&path, raftery_fs::CREDENTIALS_MIB_MAX);
+    tokio::task::spawn_blocking(read).await?
 }
 
 #[cfg(test)]

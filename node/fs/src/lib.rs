@@ -5,7 +5,7 @@
 //! so that tests and the simulator can lose, tear, corrupt and refuse each operation.
 //!
 //! This crate knows nothing about file formats. It only offers what both formats share: [`le`]
-//! reads their integers, and [`small`] replaces small files atomically.
+//! reads their integers, and [`small`] replaces small files atomically. [`read_at_most`] reads the files that users name.
 
 mod fs;
 pub mod le;
@@ -13,9 +13,11 @@ mod mem;
 // `raftery` also runs on macOS, and depends on this crate only for the types of the store.
 #[cfg(target_os = "linux")]
 mod real;
+mod settings_file;
 pub mod small;
 
 pub use fs::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error, path_error, sector_error};
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
 #[cfg(target_os = "linux")]
 pub use real::{RealFile, RealFs};
+pub use settings_file::{CREDENTIALS_MIB_MAX, read_at_most};

@@ -3,7 +3,8 @@
 
 use std::any::TypeId;
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::decode_length_delimiter;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use tonic::Status;
 
 use crate::peer;
@@ -32,13 +33,21 @@ const BOOTSTRAP_INFO: Shape = Shape(&[(3, &LEAF)]);
 static TXN: Shape = Shape(&[(1, &LEAF), (2, &REQUEST_OP), (3, &REQUEST_OP)]);
 static REQUEST_OP: Shape = Shape(&[(4, &TXN)]);
 
-/// Returns true if an encoded `TxnRequest` has more than `max` compares, operations and nested transactions.
+/// The limit that an encoded message exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excess {
+    /// It has too many items.
+    Items,
+    /// It is nested too deeply.
+    Depth,
+}
+
+/// Checks that an encoded `TxnRequest` has at most `items_max` compares, operations and nested transactions, and
+/// `nested_max` levels of them. The decoder finds a malformed part, and says what is wrong.
 #[must_use]
-pub fn txn_has_more_items(encoded: &[u8], max: usize) -> bool {
-    let mut room = max.saturating_add(1);
-    // The decoder finds a malformed part, too, and says what is wrong.
-    let _ = count(encoded, &TXN, &mut room, DEPTH_MAX);
-    room == 0
+pub fn txn_excess(encoded: &[u8], mut items_max: usize, nested_max: usize) -> Option<Excess> {
+    // Each level is an operation and its transaction. The last one has operations too.
+    count(encoded, &TXN, &mut items_max, 2 * nested_max + 1).err()?
 }
 
 /// Checks an encoded `T` of the peer protocol. Small messages and those of other protocols are not read.
@@ -60,29 +69,40 @@ pub(crate) fn check<T: 'static>(encoded: &[u8]) -> Result<(), Status> {
         return Ok(());
     };
     let mut room = ITEMS_MAX;
-    count(encoded, shape, &mut room, DEPTH_MAX).ok_or_else(|| {
+    count(encoded, shape, &mut room, DEPTH_MAX).map_err(|_| {
         Status::out_of_range(format!(
             "message is malformed or exceeds the limit of {ITEMS_MAX} items"
         ))
     })
 }
 
-/// Subtracts the items from `room`. Returns `None` if they don't fit or are malformed.
-fn count(mut encoded: &[u8], shape: &Shape, room: &mut usize, depth: usize) -> Option<()> {
+/// Subtracts the items from `room`. The error is `None` if they are malformed.
+fn count(
+    mut encoded: &[u8],
+    shape: &Shape,
+    room: &mut usize,
+    depth: usize,
+) -> Result<(), Option<Excess>> {
     while !encoded.is_empty() && !shape.0.is_empty() {
-        let (number, wire_type) = decode_key(&mut encoded).ok()?;
+        let (number, wire_type) = decode_key(&mut encoded).or(Err(None))?;
         match shape.0.iter().find(|field| field.0 == number) {
             Some((_, inner)) if wire_type == WireType::LengthDelimited => {
-                let length = usize::try_from(decode_varint(&mut encoded).ok()?).ok()?;
-                let (item, rest) = encoded.split_at_checked(length)?;
-                *room = room.checked_sub(1)?;
-                count(item, inner, room, depth.checked_sub(1)?)?;
+                let length = decode_length_delimiter(&mut encoded).or(Err(None))?;
+                let (item, rest) = encoded.split_at_checked(length).ok_or(None)?;
+                *room = room.checked_sub(1).ok_or(Excess::Items)?;
+                count(
+                    item,
+                    inner,
+                    room,
+                    depth.checked_sub(1).ok_or(Excess::Depth)?,
+                )?;
                 encoded = rest;
             }
-            _ => skip_field(wire_type, number, &mut encoded, DecodeContext::default()).ok()?,
+            _ => skip_field(wire_type, number, &mut encoded, DecodeContext::default())
+                .or(Err(None))?,
         }
     }
-    Some(())
+    Ok(())
 }
 
 #[cfg(test)]
@@ -149,9 +169,10 @@ mod tests {
             success: vec![RequestOp { request }],
             ..Default::default()
         });
-        assert!(txn_has_more_items(&outer, 6));
-        assert!(!txn_has_more_items(&outer, 7));
-        assert!(!txn_has_more_items(&outer[..outer.len() - 1], 6));
+        assert_eq!(txn_excess(&outer, 6, 1), Some(Excess::Items));
+        assert_eq!(txn_excess(&outer, 7, 0), Some(Excess::Depth));
+        assert_eq!(txn_excess(&outer, 7, 1), None);
+        assert_eq!(txn_excess(&outer[..outer.len() - 1], 6, 1), None);
     }
 
     #[test]

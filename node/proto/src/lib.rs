@@ -20,7 +20,7 @@ pub mod failure;
 mod item_limit;
 
 pub use self::failure::{Failure, QUOTA_TRAILER};
-pub use self::item_limit::txn_has_more_items;
+pub use self::item_limit::{Excess, txn_excess};
 
 /// The encoded `FileDescriptorSet` of all protocols.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors");

@@ -38,6 +38,12 @@ pub enum RequestError {
          compact, or raise the memory limit"
     )]
     NoMemory,
+    /// The process of a voter has nearly reached its memory limit, although the stored state has not.
+    #[error(
+        "mvcc: database space exceeded: a member's process has nearly reached its memory limit. Raise the memory \
+         limit, or restart the member that the log names"
+    )]
+    ProcessFull,
     /// The tombstones of a delete would exceed the memory limit of a voter.
     #[error(
         "the delete needs more memory than a member has left. Delete smaller ranges and compact after each, or \

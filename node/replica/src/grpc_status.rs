@@ -35,7 +35,7 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Lease(LeaseError::TtlOutOfRange(_)) => {
             (Code::OutOfRange, "too large lease TTL")
         }
-        RequestError::NoMemory => {
+        RequestError::NoMemory | RequestError::ProcessFull => {
             return Failure::MemoryFull.mark(raftery_status(Code::ResourceExhausted, error));
         }
         RequestError::Lease(LeaseError::TooMany) | RequestError::DeleteExceedsMemory => {
@@ -205,6 +205,9 @@ fn invalid_request(error: InvalidRequest) -> (Code, &'static str) {
         InvalidRequest::ValueProvided => "value is provided",
         InvalidRequest::LeaseProvided => "lease is provided",
         InvalidRequest::TooManyOps => failure::TOO_MANY_OPS,
+        InvalidRequest::NestedTooDeeply => {
+            "txn request has more than 49 levels of nested transactions; flatten it"
+        }
         InvalidRequest::DuplicateKey => "duplicate key given in txn request",
         InvalidRequest::InvalidSortOption => "invalid sort option",
         InvalidRequest::MissingOperation => "key not found",
@@ -608,6 +611,7 @@ mod tests {
     fn clients_classify_the_errors_of_a_member() {
         for (error, failure) in [
             (RequestError::NoMemory, Failure::MemoryFull),
+            (RequestError::ProcessFull, Failure::MemoryFull),
             (RequestError::PrefixFull("a".into()), Failure::PrefixFull),
             (RequestError::PoolFull("logins"), Failure::Busy),
             (RequestError::Auth(AuthError::UserEmpty), Failure::NoUser),

@@ -159,7 +159,8 @@ impl Handle {
         let stored = (self.running_cell().get()).map_or(0, |it| it.shared.stored_memory_bytes());
         (self.client_memory()).balance(std::time::Instant::now(), stored, process_bytes);
         if let Some(running) = self.running_cell().get() {
-            (running.memory_gate).set_critical(self.client_memory().critical_for());
+            let used = process_bytes.saturating_sub(self.client_memory().evictable_bytes());
+            running.shared.memory.set_used(used);
         }
     }
 

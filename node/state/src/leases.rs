@@ -86,6 +86,14 @@ impl Leases {
         self.clock_ms
     }
 
+    /// Moves the leases into new allocations. The old ones are freed meanwhile.
+    pub(crate) fn reallocate(&mut self) {
+        let leases = std::mem::take(&mut self.leases);
+        self.leases.extend(leases);
+        let deadlines = std::mem::take(&mut self.by_deadline);
+        self.by_deadline.extend(deadlines);
+    }
+
     /// Returns the number of leases.
     #[must_use]
     pub fn len(&self) -> usize {

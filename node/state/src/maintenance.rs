@@ -13,7 +13,7 @@ const COUNT_VISITS_MAX: usize = 4_096;
 
 /// The next step to free disk space.
 pub enum SpaceWork<F: Fs> {
-    /// Some compacted revisions were freed, or some keys were counted for a new quota. There may be more.
+    /// Some compacted revisions were freed, or some keys were moved, or counted for a new quota. There may be more.
     Swept,
     /// Some segments have to be rewritten.
     Rewrite(Rewrite<F>),
@@ -52,11 +52,18 @@ impl<F: Fs> State<F> {
         Ok((!is_durable).then(|| self.store.sync_point()))
     }
 
+    /// Makes [`State::next_space_work`] move the state into new allocations, which closes the gaps between them.
+    pub fn begin_defragmenting(&mut self) {
+        if self.store.begin_defragmenting() {
+            self.cluster.leases.reallocate();
+        }
+    }
+
     /// Frees some compacted revisions, or chooses segments that contain mostly dead data. On a full disk,
     /// it also chooses segments with less dead data. Each call also counts some keys for new quotas.
     pub fn next_space_work(&mut self, is_full: bool) -> SpaceWork<F> {
         let is_counting = self.store.count_prefixes(COUNT_VISITS_MAX);
-        if self.store.sweep() || is_counting {
+        if self.store.sweep() || self.store.defragment() || is_counting {
             return SpaceWork::Swept;
         }
         // On a full disk, begin with what fits: a larger copy would fail again and again.

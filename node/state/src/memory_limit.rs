@@ -9,6 +9,8 @@
 //! of clients doesn't count here, or lists would cause compactions, which cause more lists. Overwrites are accepted for
 //! longer than new keys, because Kubernetes updates objects in order to delete them, and writes `compact_rev_key` in
 //! order to compact. No alarm is raised: NOSPACE fails health checks, and tells people and tools to look at the disk.
+//!
+//! These thresholds assume that the rest of a process is small. Where a voter measures otherwise, they move down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +50,8 @@ pub enum MemoryVerdict {
     Full,
     /// It deletes too many keys at once.
     DeletesTooMuch,
+    /// The state is small enough, but the process of a voter has too little memory left.
+    ProcessFull,
 }
 
 impl MemoryLimit {
@@ -65,23 +69,38 @@ impl MemoryLimit {
         in_flight_bytes: u64,
         need: MemoryNeed,
     ) -> MemoryVerdict {
-        let free = self.bytes_max(Growth::Cleanup).saturating_sub(stored.bytes);
-        let refusal = if !self.has_room(stored, need.growth) {
-            MemoryVerdict::Full
-        } else if need.range_bytes > free.max(self.bytes / 256) {
-            MemoryVerdict::DeletesTooMuch
-        } else {
-            let room = self.bytes_max(need.growth).saturating_sub(stored.bytes);
-            let share = room / IN_FLIGHT_FRACTION + self.bytes / 1_024;
-            return match in_flight_bytes <= share {
-                true => MemoryVerdict::Admit,
-                false => MemoryVerdict::Wait,
-            };
+        self.judge_by(
+            |growth| self.bytes_max(growth),
+            stored,
+            in_flight_bytes,
+            need,
+        )
+    }
+
+    /// Like [`MemoryLimit::judge`], if the fullest process of a voter has `free_bytes` left.
+    #[must_use]
+    pub fn judge_measured(
+        self,
+        free_bytes: u64,
+        stored: StoredMemory,
+        in_flight_bytes: u64,
+        need: MemoryNeed,
+    ) -> MemoryVerdict {
+        let capacity = stored.bytes.saturating_add(free_bytes);
+        let max = |growth| match growth {
+            // A refusal would end the import, whose size was checked beforehand.
+            Growth::Import => self.bytes_max(growth),
+            Growth::Create | Growth::Overwrite | Growth::Cleanup => {
+                let kept_free = MemoryShares::of(self.bytes).free_min(growth);
+                (self.bytes_max(growth)).min(capacity.saturating_sub(kept_free))
+            }
         };
-        let may_shrink = stored.is_sweeping || self.bytes_to_free(stored).is_some();
-        match may_shrink && stored.live_bytes < self.bytes_max(need.growth) {
-            true => MemoryVerdict::Wait,
-            false => refusal,
+        match self.judge_by(max, stored, in_flight_bytes, need) {
+            verdict @ (MemoryVerdict::Admit | MemoryVerdict::Wait) => verdict,
+            _ => match self.judge(stored, 0, need) {
+                MemoryVerdict::Admit | MemoryVerdict::Wait => MemoryVerdict::ProcessFull,
+                refusal => refusal,
+            },
         }
     }
 
@@ -124,10 +143,36 @@ impl MemoryLimit {
         fits.then_some(()).ok_or(ImportError::NoMemory(self.bytes))
     }
 
+    /// `max` returns the size of the state from which on a kind of write is refused.
+    fn judge_by(
+        self,
+        max: impl Fn(Growth) -> u64,
+        stored: StoredMemory,
+        in_flight_bytes: u64,
+        need: MemoryNeed,
+    ) -> MemoryVerdict {
+        let (max, highest) = (max(need.growth), max(Growth::Cleanup));
+        let refusal = if !self.has_room(stored, need.growth, max, highest) {
+            MemoryVerdict::Full
+        } else if need.range_bytes > highest.saturating_sub(stored.bytes).max(self.bytes / 256) {
+            MemoryVerdict::DeletesTooMuch
+        } else {
+            let share = max.saturating_sub(stored.bytes) / IN_FLIGHT_FRACTION + self.bytes / 1_024;
+            return match in_flight_bytes <= share {
+                true => MemoryVerdict::Admit,
+                false => MemoryVerdict::Wait,
+            };
+        };
+        let may_shrink = stored.is_sweeping || self.bytes_to_free(stored).is_some();
+        match may_shrink && stored.live_bytes < max {
+            true => MemoryVerdict::Wait,
+            false => refusal,
+        }
+    }
+
     /// A compaction keeps the tombstones of its own revision. Only a later write lets the next one free them, so some
     /// writes pass after each compaction, however large the history still is.
-    fn has_room(self, stored: StoredMemory, growth: Growth) -> bool {
-        let (max, highest) = (self.bytes_max(growth), self.bytes_max(Growth::Cleanup));
+    fn has_room(self, stored: StoredMemory, growth: Growth, max: u64, highest: u64) -> bool {
         let has_grace = stored.uncompacted_writes <= self.bytes / BYTES_PER_GRACE_WRITE;
         stored.bytes < max
             || match growth {

@@ -1,5 +1,5 @@
 use Growth::{Cleanup, Create, Import, Overwrite};
-use MemoryVerdict::{Admit, DeletesTooMuch, Full, Wait};
+use MemoryVerdict::{Admit, DeletesTooMuch, Full, ProcessFull, Wait};
 
 use super::*;
 
@@ -70,6 +70,26 @@ fn new_keys_are_refused_first_and_deletes_last() {
 
 #[test]
 #[rustfmt::skip]
+fn a_full_process_holds_back_writes_in_the_same_order() {
+    for (free_mib, stored, need, verdict, case) in [
+        (21, stored(30, 30, MANY), need(Create, 0), Admit, "there is room"),
+        (20, stored(30, 30, MANY), need(Create, 0), ProcessFull, "new keys end first"),
+        (17, stored(30, 20, MANY), need(Overwrite, 0), Admit, "finalizers are removed"),
+        (16, stored(30, 20, MANY), need(Overwrite, 0), ProcessFull, "overwrites end next"),
+        (16, stored(30, 20, MANY), need(Cleanup, 11), Admit, "the delete fits"),
+        (16, stored(30, 20, MANY), need(Cleanup, 13), ProcessFull, "it would kill"),
+        (4, stored(30, 20, MANY), need(Cleanup, 0), ProcessFull, "a compaction must come first"),
+        (0, stored(30, 20, 0), need(Cleanup, 1), Admit, "it has come"),
+        (0, stored(30, 0, 0), need(Create, 0), Admit, "tombstones were kept"),
+        (0, stored(30, 30, MANY), need(Import, 0), Admit, "an import was checked beforehand"),
+        (0, stored(180, 180, MANY), need(Create, 0), Full, "the keys are to blame"),
+    ] {
+        assert_eq!(limit(256, false).judge_measured(free_mib * MIB, stored, 0, need), verdict, "{case}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
 fn history_is_compacted_from_half_of_the_limit_on() {
     for (stored, freed, case) in [
         (stored(199, 1, MANY), None, "there is room"),
@@ -93,6 +113,8 @@ fn every_state_has_a_way_out() {
         let compacted = stored(total, random.u64(..=total), 0);
         let judge = |stored, growth| limit.judge(stored, 0, need(growth, 0));
         assert_eq!(judge(compacted, Cleanup), Admit, "{limit:?} {compacted:?}");
+        let measured = limit.judge_measured(0, compacted, 0, need(Cleanup, 0));
+        assert_eq!(measured, Admit, "{limit:?} {compacted:?}");
         let fits = compacted.live_bytes < limit.bytes_max(Create);
         assert_eq!(limit.is_full(compacted), !fits, "{limit:?} {compacted:?}");
 

@@ -47,7 +47,7 @@ impl MemoryShares {
     #[must_use]
     pub fn stored_max(self, growth: Growth) -> u64 {
         let limit = self.limit;
-        let reserve = IDLE_BYTES + (limit / 32).min(RESERVE_BYTES_MAX);
+        let reserve = IDLE_BYTES + self.reserve();
         let highest = limit.saturating_sub(reserve).max(limit / 2);
         let room = ((limit / 8).min(WORKING_BYTES_MAX))
             .max((limit / 5).min(DELETE_BYTES_MAX))
@@ -58,6 +58,24 @@ impl MemoryShares {
             Growth::Import => highest - (room / 2).max(IMPORT_BYTES_MIN).min(room),
             Growth::Cleanup => highest,
         }
+    }
+
+    /// Returns the measured free memory that such writes must leave. Clients give way before any write is held back.
+    #[must_use]
+    pub fn free_min(self, growth: Growth) -> u64 {
+        let eighths = match growth {
+            Growth::Create => 5,
+            Growth::Overwrite | Growth::Import => 4,
+            Growth::Cleanup => 1,
+        };
+        self.margin() / 8 * eighths
+    }
+
+    /// Returns true if the state should be moved into new allocations. It has `freed` so much since the last time, and
+    /// the process has so much that is `uncounted`. The gaps are part of both.
+    #[must_use]
+    pub fn is_fragmented(self, freed: u64, uncounted: u64) -> bool {
+        freed.min(uncounted.saturating_sub(Self::UNCOUNTED_BYTES_MIN)) > self.reserve()
     }
 
     /// Returns what clients may have beside the `used` memory. The headroom stays free for replicating and applying
@@ -73,8 +91,7 @@ impl MemoryShares {
     /// the next measurement, and until closed connections have freed their memory.
     #[must_use]
     pub fn before_kill(self, used: u64) -> u64 {
-        let margin = (self.limit / 8).min(32 * MIB + self.limit / 128);
-        self.limit.saturating_sub(used).saturating_sub(margin)
+        (self.limit.saturating_sub(used)).saturating_sub(self.margin())
     }
 
     /// Returns the size of the store's buffer and of each window of the log; `None` if their defaults fit. A single entry
@@ -115,6 +132,14 @@ impl MemoryShares {
     pub fn is_tight(self) -> bool {
         self.limit < TIGHT_LIMIT_BYTES
     }
+
+    fn reserve(self) -> u64 {
+        (self.limit / 32).min(RESERVE_BYTES_MAX)
+    }
+
+    fn margin(self) -> u64 {
+        (self.limit / 8).min(32 * MIB + self.limit / 128)
+    }
 }
 
 #[cfg(test)]
@@ -149,6 +174,20 @@ mod tests {
             let buffers = (shares.buffer_bytes()).map_or(WORKING_BYTES_MAX, |it| 8 * it as u64);
             let used = shares.stored_max(Growth::Create) + MemoryShares::UNCOUNTED_BYTES_MIN;
             assert!(used + buffers <= limit, "{limit}");
+        }
+    }
+
+    #[test]
+    fn tolerated_gaps_hold_back_no_write_that_fits() {
+        for limit in limits() {
+            let shares = MemoryShares::of(limit);
+            let uncounted = MemoryShares::UNCOUNTED_BYTES_MIN + shares.reserve();
+            assert!(!shares.is_fragmented(limit, uncounted) && !shares.is_fragmented(0, limit));
+            assert!(shares.is_fragmented(limit, uncounted + 1));
+            for growth in [Growth::Create, Growth::Overwrite] {
+                let used = shares.stored_max(growth) + uncounted;
+                assert!(used + shares.free_min(growth) <= limit, "{limit}");
+            }
         }
     }
 

@@ -476,7 +476,12 @@ fn oversized_and_deeply_nested_peer_commands_are_refused() {
     // After the levels, zeros end the operations and stand for no limit of the response.
     let (head, _) = empty.split_at(empty.len() - 3);
     let nested = |levels: usize| [head, &[1, 3, 0].repeat(levels), &[0; 500]].concat();
-    assert!(command::check_forwarded(from, &nested(50)).is_ok());
+    assert!(command::check_forwarded(from, &nested(49)).is_ok());
+    let ForwardError::Write(error) = refused(&nested(50)) else {
+        panic!("the command can be decoded");
+    };
+    let limit = format!("more than {} levels", raftery_store::NESTED_TXNS_MAX);
+    assert!(error.to_string().contains(&limit), "{error}");
     for levels in [64, 100_000] {
         let error = refused(&nested(levels));
         assert!(matches!(error, ForwardError::Command(_)), "{error}");

@@ -52,6 +52,11 @@ impl<T> ChunkedQueue<T> {
         self.chunks.get(chunk)?.get(at)
     }
 
+    pub(crate) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
+        let (chunk, at) = self.locate(at);
+        self.chunks.get_mut(chunk)?.get_mut(at)
+    }
+
     pub(crate) fn back(&self) -> Option<&T> {
         self.chunks.back()?.back()
     }

@@ -73,6 +73,9 @@ pub enum RequestError {
     /// limit of their parent.
     #[error("too many operations in txn request")]
     TooManyOps,
+    /// The transaction has more than [`crate::NESTED_TXNS_MAX`] levels below it.
+    #[error("txn request has more than 49 levels of nested transactions; flatten it")]
+    NestedTooDeeply,
     /// A transaction puts a key twice, or puts and deletes the same key.
     #[error("duplicate key given in txn request")]
     DuplicateKey,

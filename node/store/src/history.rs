@@ -315,6 +315,15 @@ impl KeyHistory {
         }
     }
 
+    /// Moves the writes into a new allocation of the same size.
+    pub(crate) fn reallocate(&mut self) {
+        if let Self::Many(writes, _) = self {
+            let mut moved = Vec::with_capacity(writes.capacity());
+            moved.append(writes);
+            *writes = moved;
+        }
+    }
+
     fn shrink(&mut self) {
         if let Self::Many(writes, newest) = self {
             match writes[..] {

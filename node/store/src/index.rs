@@ -1,5 +1,6 @@
 //! The in-memory index: all keys, and where to find their writes.
 
+mod defragment;
 mod forecast;
 mod memory;
 
@@ -73,6 +74,8 @@ pub(crate) struct Index {
     pub(crate) prefixes: PrefixCounters,
     pub(crate) recent_counts: RecentCounts,
     heap: HeapBytes,
+    /// [`Index::defragment`] has yet to move the keys before this position.
+    unmoved_keys: usize,
 }
 
 /// The sizes of the allocations that belong to single keys.
@@ -175,6 +178,7 @@ impl Index {
             prefixes: PrefixCounters::default(),
             recent_counts: RecentCounts::default(),
             heap: HeapBytes::default(),
+            unmoved_keys: 0,
         }
     }
 

@@ -18,6 +18,11 @@ impl Key {
     pub(crate) fn memory_bytes(&self) -> u64 {
         allocated_bytes(2 * size_of::<usize>() + self.len())
     }
+
+    /// Returns true if the allocation has another reference.
+    pub(crate) fn is_shared(&self) -> bool {
+        ThinArc::strong_count(&self.0) > 1
+    }
 }
 
 impl From<&[u8]> for Key {

@@ -138,6 +138,17 @@ impl<V> KeyMap<V> {
         Some((key, value))
     }
 
+    /// Returns the entry at a position below [`KeyMap::len`]. The caller may replace the key by an equal one.
+    pub(crate) fn entry_mut(&mut self, position: usize) -> &mut (Key, V) {
+        &mut self.chunks[position / CHUNK_LEN][position % CHUNK_LEN]
+    }
+
+    /// Makes the tree drop its references to a key that was replaced at this position.
+    pub(crate) fn refresh_tree(&mut self, position: usize) {
+        let (key, to) = (self.entry_mut(position).0.clone(), position as u32);
+        self.edit_tree(&key, Position(to), Edit::Move { to });
+    }
+
     /// Returns the entries between the bounds that may exist at `revision`; see [`Walk`].
     pub(crate) fn range<'a>(
         &'a self,

@@ -20,6 +20,8 @@ pub(crate) struct LeaseKeys {
     sets: BTreeMap<i64, BTreeSet<Key>>,
     /// The sum of [`set_bytes`].
     sets_bytes: u64,
+    /// The most leases since the map was built.
+    count_peak: usize,
 }
 
 impl LeaseKeys {
@@ -60,6 +62,7 @@ impl LeaseKeys {
     }
 
     pub(crate) fn remove(&mut self, lease: i64) {
+        self.count_peak = self.count_peak.max(self.sets.len());
         self.sets_bytes -= self.sets.remove(&lease).as_ref().map_or(0, set_bytes);
     }
 
@@ -88,6 +91,31 @@ impl LeaseKeys {
             keys.insert(key.clone());
             self.sets_bytes += set_bytes(keys);
         }
+    }
+
+    /// Replaces a key of a lease by an equal one. The set moves into new allocations with its first key. Returns the
+    /// number of keys that this has visited.
+    pub(crate) fn replace(&mut self, lease: i64, key: &Key) -> usize {
+        let Some(keys) = self.sets.get_mut(&lease) else {
+            return 0;
+        };
+        keys.replace(key.clone());
+        if keys.first() != Some(key) {
+            return 1;
+        }
+        *keys = std::mem::take(keys).into_iter().collect();
+        keys.len()
+    }
+
+    /// Moves the map into new allocations and returns true, if it has lost an eighth of its leases.
+    pub(crate) fn defragment(&mut self) -> bool {
+        let has_gaps = self.sets.len() < self.count_peak / 8 * 7;
+        if has_gaps {
+            let old = std::mem::take(&mut self.sets);
+            self.sets.extend(old);
+            self.count_peak = 0;
+        }
+        has_gaps
     }
 
     /// Keeps exactly these leases, with the keys that they have.

@@ -202,5 +202,6 @@ pub use stage::{Stage, StageDir, StageSummary, StageSync};
 pub use store::{Opened, Store};
 pub use sync::{Checkpoint, Checkpointed, SyncPoint, Synced};
 pub use usage::{Child, Children, Usage, UsageScan};
+pub use validate::NESTED_TXNS_MAX;
 pub use versions::{KeyVersions, Version};
 pub use write_lock::WriteLock;

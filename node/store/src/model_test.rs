@@ -573,7 +573,13 @@ fn disturb(
     match random.u32(0..40) {
         0..4 => drop(store.store.flush().unwrap()),
         4..6 => store.sync(),
-        9..12 => drop(store.store.sweep()),
+        9..12 => {
+            store.store.sweep();
+            if !store.store.is_defragmenting() {
+                store.store.begin_defragmenting();
+            }
+            store.store.index.defragment(8);
+        }
         6 => store.checkpoint(),
         7 if random.bool() => {
             let before = store.applied();

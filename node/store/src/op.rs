@@ -295,8 +295,8 @@ pub struct TxnOp {
 }
 
 /// Transactions nested deeper than this aren't decoded. Without a limit, a few bytes per level
-/// could overflow the stack. Clients can't reach it: protobuf decoding stops at 50 levels.
-const NESTED_TXNS_MAX: u32 = 64;
+/// could overflow the stack. Validation has a lower limit.
+const DECODED_TXNS_MAX: u32 = 64;
 
 thread_local! {
     /// How many enclosing transactions this thread is decoding.
@@ -309,7 +309,7 @@ struct NestingGuard;
 impl NestingGuard {
     fn enter() -> Option<Self> {
         let depth = NESTED.get();
-        (depth < NESTED_TXNS_MAX).then(|| {
+        (depth < DECODED_TXNS_MAX).then(|| {
             NESTED.set(depth + 1);
             Self
         })
@@ -324,8 +324,8 @@ impl Drop for NestingGuard {
 
 impl<'de> Deserialize<'de> for TxnOp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let _nested = NestingGuard::enter()
-            .ok_or_else(|| D::Error::custom("transactions are nested too deeply"))?;
+        let _nested =
+            NestingGuard::enter().ok_or_else(|| D::Error::custom(RequestError::NestedTooDeeply))?;
         // This calls the function that serde derived for `remote = "Self"`, not itself.
         Self::deserialize(deserializer)
     }

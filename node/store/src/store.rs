@@ -289,6 +289,25 @@ impl<F: Fs> Store<F> {
         })
     }
 
+    /// Begins to move the index into new allocations, so that the allocator can reuse the gaps that sweeps have left.
+    /// Returns true if ended leases have left gaps too.
+    pub fn begin_defragmenting(&mut self) -> bool {
+        self.index.begin_defragmenting();
+        self.index.leases.defragment()
+    }
+
+    /// Moves a bounded part of the index, which changes no answer. Returns true if there is more.
+    pub fn defragment(&mut self) -> bool {
+        self.index.defragment(SWEEP_VISITS_MAX);
+        self.is_defragmenting()
+    }
+
+    /// Returns true if [`Store::defragment`] has work left.
+    #[must_use]
+    pub fn is_defragmenting(&self) -> bool {
+        self.index.is_defragmenting()
+    }
+
     /// Writes the applied entries to the file system, in one write. They aren't durable yet.
     /// Returns false if they stay in memory because a [`SyncPoint`] is running: applying entries
     /// must not wait for a slow disk. At most [`StoreOptions::buffered_bytes_max`] bytes are buffered

@@ -32,6 +32,10 @@ impl TombstoneGroups {
         self.further.get(&first).map_or(&[], Vec::as_slice)
     }
 
+    pub(crate) fn after_mut(&mut self, first: Revision) -> &mut [Key] {
+        self.further.get_mut(&first).map_or(&mut [], |keys| keys)
+    }
+
     /// Adds the tombstone at `at` to the group of the one at `first`. Returns false if it doesn't belong there.
     pub(crate) fn try_push(&mut self, first: Revision, at: Revision, key: &Key) -> bool {
         let count = self.after(first).len();

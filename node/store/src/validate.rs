@@ -9,6 +9,10 @@ use crate::error::RequestError;
 use crate::key_range::KeyRange;
 use crate::op::{DeleteRangeOp, PutOp, RangeOp, TxnOp, TxnRequestOp, WriteOp};
 
+/// The most levels of transactions below the outermost one. The protobuf decoder accepts 100 levels of messages, and
+/// each transaction takes two.
+pub const NESTED_TXNS_MAX: usize = 49;
+
 /// The default of etcd's `--max-txn-ops`.
 #[cfg(test)]
 pub(crate) const MAX_TXN_OPS_DEFAULT: usize = 128;
@@ -79,20 +83,28 @@ impl TxnOp {
     /// affects transactions that contain several nested ones side by side.
     ///
     /// # Errors
-    /// [`RequestError::TooManyOps`], [`RequestError::DuplicateKey`], and the errors of the
-    /// operations' own `validate` methods.
+    /// [`RequestError::TooManyOps`], [`RequestError::NestedTooDeeply`], [`RequestError::DuplicateKey`], and the
+    /// errors of the operations' own `validate` methods.
     pub fn validate(&self, ops_max: usize) -> Result<(), RequestError> {
         let mut tree = TxnAllowance {
             compares: ops_max,
             ops: ops_max.saturating_mul(2),
         };
-        self.validate_ops(ops_max, &mut tree)?;
+        self.validate_ops(ops_max, 0, &mut tree)?;
         collect_written_keys(&self.success)?;
         collect_written_keys(&self.failure)?;
         Ok(())
     }
 
-    fn validate_ops(&self, ops_max: usize, tree: &mut TxnAllowance) -> Result<(), RequestError> {
+    fn validate_ops(
+        &self,
+        ops_max: usize,
+        depth: usize,
+        tree: &mut TxnAllowance,
+    ) -> Result<(), RequestError> {
+        if depth > NESTED_TXNS_MAX {
+            return Err(RequestError::NestedTooDeeply);
+        }
         let ops = self
             .compare
             .len()
@@ -108,7 +120,7 @@ impl TxnOp {
                 TxnRequestOp::Range(op) => op.validate()?,
                 TxnRequestOp::Put(op) => op.validate()?,
                 TxnRequestOp::DeleteRange(op) => op.validate()?,
-                TxnRequestOp::Txn(op) => op.validate_ops(left, tree)?,
+                TxnRequestOp::Txn(op) => op.validate_ops(left, depth + 1, tree)?,
             }
         }
         Ok(())

@@ -74,7 +74,7 @@ impl<T: Content> Reloadable<T> {
 fn read<T: Content>(sources: &[Source]) -> Result<Vec<Vec<u8>>, Error> {
     let read_one = |source: &Source| match source {
         Source::Pem(text) => Ok(text.as_bytes().to_vec()),
-        Source::File(path) => std::fs::read(path)
+        Source::File(path) => raftery_fs::read_at_most(path, raftery_fs::CREDENTIALS_MIB_MAX)
             .map_err(|error| unusable::<T>(std::slice::from_ref(source), error.to_string())),
     };
     sources.iter().map(read_one).collect()

@@ -194,7 +194,7 @@ impl ClusterView<'_> {
         Some(Refusal {
             obstacle: Obstacle::MemoryFull,
             summary: format!(
-                "new keys and leases are refused: the keys have reached the memory limit of {}",
+                "new keys and leases are refused: a member has reached the memory limit of {}",
                 format_bytes(full.limit_bytes)
             ),
             advice: format!(

@@ -37,7 +37,7 @@ pub enum Obstacle {
     QuotaExceeded,
     /// A member's volume is full.
     DiskFull,
-    /// The keys have reached a voter's memory limit.
+    /// A voter has reached its memory limit.
     MemoryFull,
     /// The members have different data.
     Corrupt,

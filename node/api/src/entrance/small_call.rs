@@ -14,11 +14,12 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use prost::Message;
+use raftery_proto::etcdserverpb::TxnRequest;
 use raftery_replica::client::Client;
 use tonic::Status;
 use tonic::codegen::BoxFuture;
 
-use crate::etcd::kv::KvService;
+use crate::etcd::kv::{KvService, txn_refusal};
 use crate::etcd::large::unary_body;
 use crate::server::framing::grpc_frame_head;
 use crate::server::messages::HEAD_BYTES;
@@ -44,7 +45,7 @@ pub(crate) fn start(
             |kv, client, data| answer(async move { kv.put(&client, decode(data)?).await })
         }
         "/etcdserverpb.KV/Txn" => {
-            |kv, client, data| answer(async move { kv.txn(&client, decode(data)?).await })
+            |kv, client, data| answer(async move { kv.txn(&client, decode_txn(data)?).await })
         }
         _ => return Err(client),
     };
@@ -89,6 +90,11 @@ fn only_message(data: &Bytes) -> Option<Bytes> {
 fn decode<M: Message + Default>(data: Bytes) -> Result<M, Status> {
     trace::note_message(data.clone());
     M::decode(data).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Only a transaction that cannot be decoded is searched for the cause.
+fn decode_txn(data: Bytes) -> Result<TxnRequest, Status> {
+    decode(data.clone()).map_err(move |error| txn_refusal(&data, usize::MAX).unwrap_or(error))
 }
 
 fn encode(answer: Result<tonic::Response<impl Message>, Status>) -> Response<Body> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::kv_server::Kv;
-use raftery_proto::txn_has_more_items;
+use raftery_proto::{Excess, txn_excess};
 use raftery_replica::answers::ReservedMemory;
 use raftery_replica::caller::Caller;
 use raftery_replica::client::{Client, ReadAnswer};
@@ -15,7 +15,7 @@ use raftery_replica::memory::{MemoryPlan, container_shares};
 use raftery_replica::pool::{Held, Pool};
 use raftery_state::command::TooLarge;
 use raftery_store::{
-    RequestError as InvalidRequest, TxnResponseOp, TxnResult, WriteOp, WriteResult,
+    NESTED_TXNS_MAX, RequestError as InvalidRequest, TxnResponseOp, TxnResult, WriteOp, WriteResult,
 };
 use tonic::{Request, Response, Status};
 
@@ -181,11 +181,20 @@ pub(crate) fn check_encoded_request(
     ops_max: usize,
     message: &[u8],
 ) -> Result<(), Status> {
-    // A valid transaction has `ops_max` compares, and twice as many operations that may be transactions.
-    if path.ends_with("/Txn") && txn_has_more_items(message, ops_max.saturating_mul(5)) {
-        return Err(RequestError::from(InvalidRequest::TooManyOps).into());
+    if !path.ends_with("/Txn") {
+        return Ok(());
     }
-    Ok(())
+    // A valid transaction has `ops_max` compares, and twice as many operations that may be transactions.
+    txn_refusal(message, ops_max.saturating_mul(5)).map_or(Ok(()), Err)
+}
+
+/// Returns the error for an encoded transaction that has too many items, or is nested too deeply to be decoded.
+pub(crate) fn txn_refusal(message: &[u8], items_max: usize) -> Option<Status> {
+    let invalid = match txn_excess(message, items_max, NESTED_TXNS_MAX)? {
+        Excess::Items => InvalidRequest::TooManyOps,
+        Excess::Depth => InvalidRequest::NestedTooDeeply,
+    };
+    Some(RequestError::from(invalid).into())
 }
 
 /// Refuses requests that are too large, before they are copied. Returns the size.

@@ -65,6 +65,7 @@ pub(crate) fn cluster_fault(status: &Status, took: Duration, is_well_formed: boo
         Code::ResourceExhausted => {
             is(RequestError::NoSpace.into())
                 || is(RequestError::NoMemory.into())
+                || is(RequestError::ProcessFull.into())
                 || is(RequestError::TooManyRequests.into())
         }
         // gRPC also uses this code for malformed messages.

@@ -104,7 +104,10 @@ fn nesting_and_lists_have_limits() {
         |depth| r#"{"success":[{"request_txn":"#.repeat(depth) + "{}" + &"}]}".repeat(depth);
     assert!(decoded::<pb::TxnRequest>("KV/Txn", &nested(50)).is_ok());
     let error = decoded::<()>("KV/Txn", &nested(100_000)).unwrap_err();
-    assert!(error.ends_with("exceeded max depth"), "{error}");
+    assert!(
+        error.contains("exceeded max depth") && error.contains("49 levels"),
+        "{error}"
+    );
     let urls = |count| {
         decoded::<()>(
             "Cluster/MemberAdd",

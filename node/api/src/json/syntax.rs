@@ -46,7 +46,9 @@ impl<'a> Reader<'a> {
     fn skip_within(&mut self, depth: usize) -> Result<(), BadJson> {
         match self.value()?.text {
             bracket @ ("{" | "[") if depth == 0 => Err(BadJson(format!(
-                "invalid character '{bracket}' exceeded max depth"
+                "invalid character '{bracket}' exceeded max depth: JSON may have {DEPTH_MAX} levels, and a txn request \
+                 {} levels of nested transactions",
+                raftery_store::NESTED_TXNS_MAX
             ))),
             "{" => self.members(|reader, _| reader.skip_within(depth - 1)),
             "[" => self.elements(|reader| reader.skip_within(depth - 1)),

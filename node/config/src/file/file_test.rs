@@ -177,3 +177,34 @@ fn damage_from_copying_is_named() {
         assert!(message.ends_with(end), "{message}");
     }
 }
+
+#[test]
+fn absurd_files_are_refused_with_their_limit() {
+    let aliases = |name: &str, count| vec![format!("*{name}"); count].join(",");
+    let level = |at: usize| format!("a{}: &a{0} [{}]\n", at + 1, aliases(&format!("a{at}"), 9));
+    let bomb = format!("a0: &a0 x\n{}", String::from_iter((0..12).map(level)));
+    let long = "x".repeat(100_000);
+    for (content, limit) in [
+        ("#".repeat(2 << 20), "limit of 1 MiB"),
+        (
+            format!("cors: {}", "[".repeat(500_000)),
+            "1000 opening brackets",
+        ),
+        (format!("cors:\n{}x", "- ".repeat(100_000)), "32 levels"),
+        ("cors: &a !tag [*a]".to_owned(), "32 levels"),
+        ("<<: &a {<<: *a}".to_owned(), "32 levels"),
+        (bomb, "expand to 1 MiB"),
+        (
+            format!("name: &a {long}\ncors: [{}]", aliases("a", 100_000)),
+            "expand to 1 MiB",
+        ),
+    ] {
+        let error = read(content).expect_err(limit);
+        assert!(error.contains(limit) && error.len() < 300, "{error}");
+    }
+    let large = format!(
+        "name: &a {long}\ninitial-cluster-token: *a\n#{}",
+        long.repeat(9)
+    );
+    assert_eq!(options(large).name, Some(long));
+}

@@ -64,6 +64,7 @@ pub(crate) struct Keys {
 impl Keys {
     /// Parses YAML, which may be empty. Errors name the key and the position.
     pub(crate) fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
+        crate::yaml_limits::check(text)?;
         let mut keys = Self::default();
         let mut documents = serde_yaml::Deserializer::from_str(text);
         if let Some(first) = documents.next() {

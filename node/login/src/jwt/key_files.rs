@@ -56,7 +56,8 @@ impl Private {
 }
 
 pub(super) fn read(option: &str, path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("cannot read {option} {}: {error}", path.display()))
+    raftery_fs::read_at_most(path, raftery_fs::CREDENTIALS_MIB_MAX)
+        .map_err(|error| format!("cannot read {option} {}: {error}", path.display()))
 }
 
 /// Returns the first block of a file whose label ends with one of `labels`.

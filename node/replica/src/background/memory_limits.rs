@@ -1,13 +1,14 @@
-//! Follows the memory limits of this member and of the other voters, and logs when the stored state reaches the lowest one.
+//! Follows the memory limits and the free memory of all voters, and logs when writes begin to be refused.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use raftery_state::{MemoryShares, VoterLimits};
+use raftery_state::{Growth, MemoryShares, VoterLimits};
 use tracing::{info, warn};
 
 use crate::clock;
 use crate::limits::memory::{container_limit_bytes, container_shares, reread_container_limit};
+use crate::memory_gate::SHORTAGE_WAIT;
 use crate::running::RunningMember;
 use crate::tasks::driver::Input;
 
@@ -18,7 +19,7 @@ const UNLIMITED_PERIODS: u32 = 20;
 /// Runs until the driver has ended.
 pub(crate) async fn follow(running: Arc<RunningMember>) {
     let (mut limits, mut was_full) = (VoterLimits::default(), false);
-    let mut was_process_full = false;
+    let mut short_since = None;
     let reported = |id| match id == running.me.id {
         true => container_limit_bytes(),
         false => running.peer_versions.memory_limit_bytes(id),
@@ -57,18 +58,43 @@ pub(crate) async fn follow(running: Arc<RunningMember>) {
             ),
             Some(_) | None => info!("accepting new keys and leases again"),
         }
-        let is_process_full =
-            !is_full && !running.shared.is_importing() && running.memory_gate.is_process_full();
-        if is_process_full && !was_process_full {
-            warn!(
-                stored_bytes = stored.bytes,
-                "refusing new keys and leases: this process has nearly reached its memory limit, although the keys \
-                 have not. Deleted keys may have fragmented its memory. Restart this member, or raise the memory limit"
-            );
-        }
-        (was_full, was_process_full) = (is_full, is_process_full);
+        was_full = is_full;
+        follow_free_memory(&running, &mut short_since);
         tokio::time::sleep(CHECK_PERIOD).await;
     }
+}
+
+/// Tells the gate about the voter with the least free memory. `short_since` is the time since when that has been too
+/// little for new keys, without a prospect of more.
+fn follow_free_memory(running: &RunningMember, short_since: &mut Option<Instant>) {
+    let (gate, memory) = (&running.memory_gate, &running.shared.memory);
+    let grown = memory.grown_bytes();
+    let reported = |id| match id == running.me.id {
+        true => Some((memory.free()?, id)),
+        false => Some((running.peer_versions.free_memory(id, grown)?, id)),
+    };
+    let membership = &running.raft_status().membership;
+    let voters = membership.members().filter(|id| membership.is_voter(*id));
+    let fullest = voters.filter_map(reported).min_by_key(|it| it.0.bytes);
+    let free_min =
+        (gate.limit()).map_or(0, |it| MemoryShares::of(it.bytes).free_min(Growth::Create));
+    let short = fullest.filter(|(free, _)| {
+        free.bytes < free_min && !free.is_rising && !running.shared.is_importing()
+    });
+    *short_since = short.map(|_| short_since.unwrap_or_else(Instant::now));
+    let full = short.filter(|_| short_since.is_some_and(|it| it.elapsed() >= SHORTAGE_WAIT));
+    match full {
+        _ if full.is_some() == gate.is_process_full() => {}
+        Some((free, member)) => warn!(
+            %member,
+            free_bytes = free.bytes,
+            stored_bytes = memory.get().bytes,
+            "refusing writes: the process of a member has nearly reached its memory limit. Raise the memory \
+             limit, or restart that member"
+        ),
+        None => info!("the processes of all members have free memory again, or are freeing it"),
+    }
+    gate.set_free(fullest.map(|(free, _)| free), grown, full.is_some());
 }
 
 /// Fits the budget and the buffers to a new limit. The buffers keep the size for the `least` limit so far.

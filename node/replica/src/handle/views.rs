@@ -382,12 +382,13 @@ impl Handle {
             return StoredMemory::default();
         };
         let (stored, limit) = (running.shared.memory.get(), running.memory_gate.limit());
+        let is_process_full = running.memory_gate.is_process_full();
         StoredMemory {
             bytes: stored.bytes,
             live_bytes: stored.live_bytes,
             bytes_max: limit.map_or(0, |it| it.bytes_max(Growth::Create)),
             limit_bytes: limit.map_or(0, |it| it.bytes),
-            is_full: limit.is_some_and(|it| it.is_full(stored)),
+            is_full: is_process_full || limit.is_some_and(|it| it.is_full(stored)),
             is_nearly_full: limit.is_some_and(|it| it.is_nearly_full(stored)),
         }
     }

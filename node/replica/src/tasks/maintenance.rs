@@ -275,6 +275,7 @@ fn free_space(
                 .filter(|_| is_paced);
             let percent = patient.map_or(StoreOptions::default().live_percent_min, |it| *it);
             state.store.set_live_percent_min(percent);
+            shared.memory.defragment_if_due(&mut state);
             let work = state.next_space_work(shared.is_full());
             shared.memory.publish(&state);
             match work {

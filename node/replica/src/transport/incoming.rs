@@ -477,6 +477,7 @@ impl IncomingStream {
                 client_certificate_expiry_unix_ms: self.streams.shared.offered_certificate_expiry(),
                 is_full: self.streams.shared.is_full(),
                 memory_limit_bytes: container_limit_bytes().unwrap_or(u64::MAX),
+                free_memory: self.streams.shared.memory.free(),
                 is_damaged: self.streams.shared.store.damage().lost_values > 0,
                 held: Some(witness::sign(&self.streams.me, self.streams.shared.held())),
                 is_quarantined: self.streams.shared.divergence().is_some(),

@@ -309,7 +309,8 @@ impl PeerTask {
                 Some(took) if measures => {
                     self.link.on_round_trip(took);
                     self.shared.peers.on_answer(id, &notice, took);
-                    self.peer_versions.on_ping_answered(id, &notice);
+                    let grown_bytes = self.shared.memory.grown_bytes();
+                    (self.peer_versions).on_ping_answered(id, &notice, grown_bytes);
                     let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
                     if is_full.replace(notice.is_full) != Some(notice.is_full) {
                         let is_full = notice.is_full;

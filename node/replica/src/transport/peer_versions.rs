@@ -1,4 +1,4 @@
-//! The cluster versions that each connected peer supports and consents to, and its memory limit.
+//! The cluster versions that each connected peer supports and consents to, and its memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -8,6 +8,9 @@ use raftery_proto::peer as proto;
 use raftery_raft::MemberId;
 use raftery_state::{ClusterVersion, VersionConsent};
 
+/// The free memory of a peer counts for so long. One that has stopped responding must not stop the writes of the others.
+const FREE_MEMORY_AGE_MAX: Duration = Duration::from_secs(2);
+
 /// What each connected peer has stated in its handshake.
 #[derive(Debug, Default)]
 pub(crate) struct PeerVersions(Mutex<BTreeMap<MemberId, Statement>>);
@@ -16,6 +19,8 @@ pub(crate) struct PeerVersions(Mutex<BTreeMap<MemberId, Statement>>);
 struct Statement {
     consent: VersionConsent,
     memory_limit_bytes: u64,
+    /// With the time of its arrival, and by how much the stored state had grown until then.
+    free_memory: Option<(proto::FreeMemory, Instant, u64)>,
     received: Instant,
 }
 
@@ -39,14 +44,16 @@ impl PeerVersions {
         let statement = Statement {
             consent,
             memory_limit_bytes: answer.memory_limit_bytes,
+            free_memory: None,
             received: Instant::now(),
         };
         self.peers().insert(peer, statement);
     }
 
-    /// Records the memory limit from a peer's answer to a ping.
-    pub(crate) fn on_ping_answered(&self, peer: MemberId, answer: &proto::PeerNotice) {
+    /// Records the memory from a peer's answer to a ping. The stored state has `grown` by so many bytes so far.
+    pub(crate) fn on_ping_answered(&self, peer: MemberId, answer: &proto::PeerNotice, grown: u64) {
         if let Some(statement) = self.peers().get_mut(&peer) {
+            statement.free_memory = answer.free_memory.map(|it| (it, Instant::now(), grown));
             match answer.memory_limit_bytes {
                 0 => {}
                 u64::MAX => statement.memory_limit_bytes = 0,
@@ -80,6 +87,13 @@ impl PeerVersions {
     /// Returns the memory limit of a connected peer; 0 if it has none, or is too old to report it.
     pub(crate) fn memory_limit_bytes(&self, peer: MemberId) -> Option<u64> {
         Some(self.peers().get(&peer)?.memory_limit_bytes)
+    }
+
+    /// Returns the free memory of a peer, less what the stored state has `grown` since its report.
+    pub(crate) fn free_memory(&self, peer: MemberId, grown: u64) -> Option<proto::FreeMemory> {
+        let (mut free, received, grown_before) = self.peers().get(&peer)?.free_memory?;
+        free.bytes = (free.bytes).saturating_sub(grown.saturating_sub(grown_before));
+        (received.elapsed() <= FREE_MEMORY_AGE_MAX).then_some(free)
     }
 }
 

@@ -30,6 +30,7 @@ mod impostor;
 mod incident;
 mod insight;
 mod join;
+mod kubeadm;
 mod kv_commands;
 mod lagging;
 mod large_reads;

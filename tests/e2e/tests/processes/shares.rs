@@ -8,6 +8,7 @@ mod limited;
 mod many_clients;
 mod many_imported_keys;
 mod many_keys;
+mod many_overwrites;
 mod many_users;
 mod memory;
 mod protocol;

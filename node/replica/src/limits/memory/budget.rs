@@ -13,7 +13,7 @@ const OTHER_BYTES_MIN: u64 = MemoryShares::UNCOUNTED_BYTES_MIN;
 /// The budget after the limit was lifted. It is about the sum of the pools of a member that never had one.
 const LIFTED_BYTES: u64 = 4_096 * MIB;
 /// Closing the last connections would save little, and cut off the clients that delete keys.
-const KEPT_BYTES_MIN: u64 = 6 * MIB;
+pub(super) const KEPT_BYTES_MIN: u64 = 6 * MIB;
 /// But each can pin whole pages of the allocator. So fewer are kept once the process has been critical for this time.
 const PINNED_AFTER: Duration = Duration::from_secs(1);
 const PINNED_BYTES_MAX: u64 = MIB / 2;
@@ -53,7 +53,7 @@ pub(in crate::limits) struct Budget {
     /// The part of it that is no passing peak.
     lasting_other: u64,
     /// For how long the process has had less than half of its margin below the limit.
-    pub(super) critical_for: Option<Duration>,
+    critical_for: Option<Duration>,
 }
 
 impl Budget {

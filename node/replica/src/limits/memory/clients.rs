@@ -9,7 +9,7 @@ use raftery_config::NodeConfig;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::budget::{Budget, STALL_MIN, Usage};
+use super::budget::{Budget, KEPT_BYTES_MIN, STALL_MIN, Usage};
 use super::guests::Guests;
 use super::uses::MemoryUse;
 use super::{MemoryPlan, container_limit_bytes};
@@ -124,9 +124,10 @@ impl ClientMemory {
         self.limited.as_ref().map_or(0, free)
     }
 
-    /// Returns for how long the process has been about to reach its limit.
-    pub(crate) fn critical_for(&self) -> Option<Duration> {
-        lock(&self.limited.as_ref()?.budget).0.critical_for
+    /// Returns the memory of the clients that would have to give way to the stored state.
+    pub(crate) fn evictable_bytes(&self) -> u64 {
+        let evictable = |it: &Limited| it.resource.held().saturating_sub(KEPT_BYTES_MIN);
+        self.limited.as_ref().map_or(0, evictable)
     }
 
     /// Resizes the pools to a new limit of the container.

@@ -32,6 +32,11 @@ known_differences! {
         "for each list",
         "also for everything nested in it: 128 compares and 256 operations",
         "bounds the work for one request";
+    NESTED_LEVELS:
+        "Levels of nested transactions",
+        "as many as `--max-txn-ops`",
+        "49",
+        "bounds the stack of the decoder";
     REPEATED_LOCK:
         "Lock or Campaign with a lease that has its key already",
         "writes the key only to change its value, after the revision in the header",

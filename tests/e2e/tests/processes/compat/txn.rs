@@ -265,4 +265,23 @@ async fn limits(both: &mut SideBySide) {
     let expected = ["succeeded: true", "too many operations in txn request"];
     both.differ(known::NESTED_OPERATIONS, nested, expected)
         .await;
+    // The long key makes a request that takes several frames.
+    for key in ["missing".to_owned(), "missing".repeat(20_000)] {
+        let deep = |levels| {
+            let innermost = txn(vec![Request::RequestDeleteRange(delete(key.clone(), ""))]);
+            (0..levels).fold(innermost, |inner, _| txn(vec![Request::RequestTxn(inner)]))
+        };
+        // The client cannot decode so deep a response, so the nested transactions are in the other branch.
+        let unused = |levels| TxnRequest {
+            failure: deep(levels).success,
+            ..TxnRequest::default()
+        };
+        both.same(deep(48)).await;
+        both.same(unused(49)).await;
+        for levels in [50, 127] {
+            let expected = ["succeeded: true", "more than 49 levels"];
+            both.differ(known::NESTED_LEVELS, unused(levels), expected)
+                .await;
+        }
+    }
 }
