@@ -107,6 +107,7 @@ fn show(monitor: &Monitor, format: Output) -> Result<Shown> {
             screen.paragraph("Version: ", &version.to_string());
         }
         findings::details(&overview, str::to_owned, &mut screen);
+        findings::lost_keys(&overview, &mut screen);
         screen.text()
     })?;
     let failure = match overview.writes.level {

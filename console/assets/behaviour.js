@@ -44,6 +44,7 @@ const EXPLANATIONS = {
   snapshot_needed: () =>
     "The member needed a snapshot, because the leader no longer had the log entries that it lacked.",
   repaired: () => "The member's disk lost a part of the log, and the leader sent that part again.",
+  values_repaired: (it) => `The member fetched ${counted(it.values ?? 0, "damaged value")} from its peers.`,
   disk_full: () => "The member's disk became full.",
 };
 

@@ -85,6 +85,9 @@ pub struct Overview {
     pub findings: Vec<Finding>,
     /// The name of the responding voter with the newest data, if the quorum is lost. It is never a quarantined member.
     pub best_survivor: Option<String>,
+    /// The keys of values that no member has. Only root learns them, and only the terminal shows them.
+    #[serde(skip)]
+    pub lost_keys: BTreeSet<Vec<u8>>,
 }
 
 /// One member.
@@ -233,6 +236,9 @@ impl Sightings {
             backup: self.supervision.backup.clone(),
             findings,
             best_survivor: self.best_survivor().map(own_name),
+            lost_keys: (self.views().flat_map(|view| &view.lost_keys))
+                .map(|key| key.to_vec())
+                .collect(),
         }
     }
 

@@ -42,6 +42,7 @@ const OWN_NAMES: [&str; 14] = [
     "last-recovery",
     "etcd-seen",
     "upgrade-trial",
+    "damage-history",
 ];
 
 /// Returns the command that moves etcd's directory `member` out of the way.

@@ -132,6 +132,13 @@ pub(super) fn show(overview: &Overview, edit: impl Fn(&str) -> String, screen: &
     }
 }
 
+/// Shows the keys of values that no member has. A report must not contain them.
+pub(crate) fn lost_keys(overview: &Overview, screen: &mut Screen) {
+    for key in &overview.lost_keys {
+        screen.line(&format!("Lost:    key \"{}\"", key.escape_ascii()));
+    }
+}
+
 /// Programs read this: fields may be added, but never renamed or removed.
 pub(crate) fn document(overview: &Overview) -> Value {
     let member = |member: &MemberRow| {

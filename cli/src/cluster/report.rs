@@ -66,7 +66,10 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
     show_members(&status.members, &columns, screen);
     screen.section();
     match freshness.diagnosis {
-        Some(Ok(overview)) => findings::show(overview, str::to_owned, screen),
+        Some(Ok(overview)) => {
+            findings::show(overview, str::to_owned, screen);
+            findings::lost_keys(overview, screen);
+        }
         Some(Err(cause)) => screen.final_paragraph(
             "Note:    ",
             &format!(

@@ -65,6 +65,10 @@ pub(crate) fn describe(reason: &Reason) -> String {
         Reason::Restarted { times } => repeated("It restarted", times),
         Reason::SnapshotNeeded { times } => repeated("It needed a snapshot", times),
         Reason::Repaired { times } => repeated("It repaired its log", times),
+        Reason::ValuesRepaired { values } => format!(
+            "It fetched {} from its peers",
+            count(values.into(), "damaged value")
+        ),
         Reason::DiskFull { times } => repeated("Its disk became full", times),
         Reason::JudgedByFollowers {
             windows,

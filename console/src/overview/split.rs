@@ -73,6 +73,7 @@ impl Sightings {
             backup: self.supervision.backup.clone(),
             findings: vec![finding(&text)],
             best_survivor: None,
+            lost_keys: BTreeSet::new(),
         }
     }
 

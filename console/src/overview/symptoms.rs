@@ -64,7 +64,7 @@ const SYMPTOMS: [Symptom; 14] = [
         evidence: |view, _| {
             (view.lost_values > 0).then(|| format!("unreadable values: {}", view.lost_values))
         },
-        advice: "Reads of these values fail there. If a write needs one, the member refuses all requests. A damaged member exits once it can be replaced, and logs why it keeps running until then. Remove no member while all are damaged. Follow the progress with {}.",
+        advice: "The member fetches these values from its peers, and logs why if it cannot. Until then, reads of them fail there, and it refuses all requests if a write needs one. Remove no member while all are damaged. Follow the progress with {}.",
         step: Step::Watch,
     },
     Symptom {

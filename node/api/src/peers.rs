@@ -250,6 +250,21 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(answer))
     }
 
+    async fn fetch_values(
+        &self,
+        request: Request<proto::FetchValuesRequest>,
+    ) -> Result<Response<proto::FetchValuesResponse>, Status> {
+        let (request, remote) = split(request);
+        let gate = &self.running()?.peer_streams.gate;
+        gate.check_any_member(remote.as_ref())?;
+        gate.check_cluster(request.cluster_id, request.lineage)?;
+        gate.check_receiver(request.to)?;
+        gate.admit(MemberId(request.from), remote)?;
+        Ok(Response::new(
+            self.handle.copy_values_for_peer(request).await?,
+        ))
+    }
+
     async fn stage(
         &self,
         request: Request<proto::StageRequest>,
@@ -305,6 +320,48 @@ mod tests {
             });
             let answer = service.hash_keys(request).await;
             assert_eq!(answer.is_ok(), is_compared, "{answer:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn values_go_only_to_members_of_the_same_history() {
+        use tonic::Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable};
+        type Change = fn(&mut proto::FetchValuesRequest);
+        let healthy = TestMember::start().await;
+        let quarantined = healthy.quarantined_copy().await;
+        let healthy = TestMember::start().await;
+        let cases: [(_, Change, _); 7] = [
+            (&healthy, |_| {}, None),
+            (&quarantined, |_| {}, Some(Unavailable)),
+            (&healthy, |it| it.lineage += 1, Some(FailedPrecondition)),
+            (&healthy, |it| it.to += 1, Some(FailedPrecondition)),
+            (&healthy, |it| it.from += 1, Some(PermissionDenied)),
+            (
+                &healthy,
+                |it| it.applied = Some(proto::LogId { term: 99, index: 1 }),
+                Some(FailedPrecondition),
+            ),
+            (
+                &healthy,
+                |it| it.values = vec![proto::ValueId::default(); 10_000],
+                Some(InvalidArgument),
+            ),
+        ];
+        for (member, change, expected) in cases {
+            let bootstrap = BootstrapInfo::new(member.handle.config(), 1);
+            let service = PeerService::new(member.handle.clone(), bootstrap);
+            let id = member.handle.header().member_id;
+            let mut request = proto::FetchValuesRequest {
+                cluster_id: 1,
+                lineage: 1,
+                from: id,
+                to: id,
+                applied: Some(proto::LogId { term: 1, index: 1 }),
+                ..proto::FetchValuesRequest::default()
+            };
+            change(&mut request);
+            let answer = service.fetch_values(Request::new(request)).await;
+            assert_eq!(answer.err().map(|it| it.code()), expected);
         }
     }
 }

@@ -111,6 +111,11 @@ pub enum Reason {
         /// The term in which the member led.
         term: u64,
     },
+    /// The member fetched damaged values from its peers. This costs no points. Needs cluster version 11.
+    ValuesRepaired {
+        /// Number of values.
+        values: u32,
+    },
 }
 
 impl Reason {
@@ -135,6 +140,7 @@ impl Reason {
             Self::Repaired { .. } => "repaired",
             Self::DiskFull { .. } => "disk_full",
             Self::JudgedByFollowers { .. } => "judged_by_followers",
+            Self::ValuesRepaired { .. } => "values_repaired",
         }
     }
 
@@ -158,7 +164,8 @@ impl Reason {
             | Self::SnapshotNeeded { .. }
             | Self::Repaired { .. }
             | Self::DiskFull { .. }
-            | Self::JudgedByFollowers { .. } => false,
+            | Self::JudgedByFollowers { .. }
+            | Self::ValuesRepaired { .. } => false,
         }
     }
 }

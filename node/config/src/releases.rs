@@ -10,7 +10,7 @@ use crate::VERSION;
 use crate::durations::{TextOrNumber, TimeSpan};
 
 /// Each release that has raised the cluster version, with the highest one that it supports.
-const RELEASES: [(&str, u32); 8] = [
+const RELEASES: [(&str, u32); 9] = [
     ("0.1.0", 1),
     ("0.2.0", 2),
     ("0.5.0", 3),
@@ -19,6 +19,7 @@ const RELEASES: [(&str, u32); 8] = [
     ("0.9.0", 6),
     ("0.10.0", 7),
     ("0.11.0", 10),
+    ("0.13.0", 11),
 ];
 
 /// Returns the oldest release that supports a cluster version.
@@ -96,9 +97,9 @@ mod tests {
 
     #[test]
     fn each_cluster_version_has_its_oldest_release() {
-        let releases = [1, 2, 3, 7, 8, 10, 11].map(oldest_release);
+        let releases = [1, 2, 3, 7, 8, 10, 11, 12].map(oldest_release);
         let expected = [
-            "0.1.0", "0.2.0", "0.5.0", "0.10.0", "0.11.0", "0.11.0", VERSION,
+            "0.1.0", "0.2.0", "0.5.0", "0.10.0", "0.11.0", "0.11.0", "0.13.0", VERSION,
         ];
         assert_eq!(releases, expected);
     }

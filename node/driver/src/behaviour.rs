@@ -120,6 +120,10 @@ impl BehaviourTracker {
         self.judging.on_report(from, report);
     }
 
+    pub(crate) fn on_values_repaired(&mut self, values: u32) {
+        self.judging.on_values_repaired(None, values);
+    }
+
     pub(crate) fn on_service(&mut self, from: MemberId, service: Service) {
         self.judging.on_service(from, service);
     }

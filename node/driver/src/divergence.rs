@@ -109,6 +109,12 @@ impl<'a> History<'a> {
     }
 }
 
+/// Returns true if two applied states, each given by its marks and its last entry, belong to different histories.
+#[must_use]
+pub fn have_diverged(a: (&[Leadership], LogId), b: (&[Leadership], LogId)) -> bool {
+    History::of_state(a.0, a.1).contradicts(History::of_state(b.0, b.1))
+}
+
 /// The marks in this member's log and state.
 #[derive(Debug)]
 pub(crate) struct Marks {

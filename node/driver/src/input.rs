@@ -127,6 +127,8 @@ pub enum Input<C: Clients> {
     SnapshotSent(MemberId, Option<LogId>),
     /// Whether the disk has space for this user.
     SpaceChanged(SpaceUser, bool),
+    /// So many damaged values were fetched from peers.
+    ValuesRepaired(u32),
     /// The disk has no space for a snapshot that is arriving.
     FreeSpace,
 
@@ -217,7 +219,7 @@ input_kinds! {
     Message Stamped Snapshot Forwarded LateRenewals Refused RenewedBy Report Note
     StreamOpened PeerCommitted Connected Disconnected ConnectionRefused PingAnswered PeerSpace DataArriving Receiving
     PeerDamage PeerHolds Witnessed RollbackClaimed RemovalClaimed
-    Durable Stored OldEntries SnapshotSent SpaceChanged FreeSpace
+    Durable Stored OldEntries SnapshotSent SpaceChanged ValuesRepaired FreeSpace
     Applied Renewed ApplyProgress Installed MembersChanged SettingsChanged ScoresChanged
     StageSealed StageAdopted
 }

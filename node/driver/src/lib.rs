@@ -41,7 +41,7 @@ pub use self::clients::{
     CALLER_CONNECTION_BITS, Clients, Proposal, RETRY_AFTER, Waiter, WriteError, request_timeout,
     write_deadline,
 };
-pub use self::divergence::{Divergence, Stamp};
+pub use self::divergence::{Divergence, Stamp, have_diverged};
 pub use self::driver::{Driver, DriverConfig, DriverParts, Facts};
 pub use self::effect::{Committed, Effect, Observed};
 pub use self::input::{Input, InputKind, Response, SpaceUser};

@@ -25,6 +25,8 @@ pub struct FollowerReport {
     pub report: Report,
     /// How the follower rated the previous leader.
     pub former_leader: Option<LeaderRating>,
+    /// How many damaged values the follower has fetched from its peers since its last report.
+    pub repaired_values: u32,
 }
 
 /// A message that is never stored, and may be lost. Members of earlier releases ignore it.

@@ -257,6 +257,7 @@ fn reason_details(reason: &Reason) -> Document {
             "slow": i64::from(*slow),
             "led_in_term": int64(*term),
         },
+        Reason::ValuesRepaired { values } => doc! { "values": i64::from(*values) },
         Reason::Led | Reason::NotMeasured | Reason::CaughtUp | Reason::TookOver => Document::new(),
     }
 }

@@ -263,6 +263,7 @@ mod tests {
                 slow: 2,
                 term: 1,
             },
+            Reason::ValuesRepaired { values: 1 },
         ];
         for reason in &all {
             match reason {
@@ -282,7 +283,8 @@ mod tests {
                 | Reason::SnapshotNeeded { .. }
                 | Reason::Repaired { .. }
                 | Reason::DiskFull { .. }
-                | Reason::JudgedByFollowers { .. } => {}
+                | Reason::JudgedByFollowers { .. }
+                | Reason::ValuesRepaired { .. } => {}
             }
         }
         all

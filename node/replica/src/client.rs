@@ -16,6 +16,7 @@ mod writing;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raftery_state::auth::{Login, Need};
 use raftery_store::{KvHash, RangeOp, RangeResult, TxnOp, TxnResult};
 use tokio::sync::{Mutex, Semaphore};
@@ -29,6 +30,7 @@ pub use self::watching::{WatchReceiver, WatchSender};
 use crate::error::RequestError;
 use crate::handle::{Handle, Header};
 use crate::limits::accounts::Account;
+use crate::repair_wait::RepairWait;
 use crate::running::RunningMember;
 
 /// The most writes with `ignore_value` that a member has under way. Further ones wait.
@@ -114,8 +116,14 @@ impl Client {
         encode: EncodePair,
     ) -> Result<(Header, ReadAnswer<RangeResult, LargeRange>), RequestError> {
         let running = self.prepare_read(serializable).await?;
-        let answer = reading::read_range(running, &self.login, op, encode).await?;
-        Ok((running.header(), answer))
+        let mut wait = RepairWait::default();
+        loop {
+            let error = match reading::read_range(running, &self.login, &op, encode).await {
+                Ok(answer) => return Ok((running.header(), answer)),
+                Err(error) => error,
+            };
+            wait.for_value(&running.shared, error).await?;
+        }
     }
 
     /// Executes a transaction that only reads. See [`Client::range`].
@@ -130,9 +138,15 @@ impl Client {
     ) -> Result<(Header, ReadAnswer<TxnResult, LargeTxn>), RequestError> {
         let running = self.prepare_read(serializable).await?;
         self.check_keys(Need::ReadTxn(&op))?;
-        let permit = self.shared.long_txns.admit(running, &op).await?;
-        let answer = reading::execute_read_txn(running, &self.login, op, permit, encode).await?;
-        Ok((running.header(), answer))
+        let (login, mut wait) = (&self.login, RepairWait::default());
+        loop {
+            let permit = self.shared.long_txns.admit(running, &op).await?;
+            let error = match reading::execute_read_txn(running, login, &op, permit, encode).await {
+                Ok(answer) => return Ok((running.header(), answer)),
+                Err(error) => error,
+            };
+            wait.for_value(&running.shared, error).await?;
+        }
     }
 
     /// Hashes all keys and their history up to `revision` like etcd's HashKV; 0 stands for the newest
@@ -145,6 +159,14 @@ impl Client {
         self.authorize(Need::Backup).await?;
         let hash = self.handle().hash_own_keys(revision).await?;
         Ok((running.header(), hash))
+    }
+
+    /// Returns the keys of the first values that no member has, if the client is root.
+    #[must_use]
+    pub fn lost_keys(&self) -> Vec<Bytes> {
+        let running = self.handle().running().ok();
+        let running = running.filter(|_| self.check_keys(Need::Root).is_ok());
+        running.map_or_else(Vec::new, |it| it.shared.store.lost_keys())
     }
 
     async fn prepare_read(&self, serializable: bool) -> Result<&Arc<RunningMember>, RequestError> {

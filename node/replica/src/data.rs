@@ -2,6 +2,7 @@
 
 pub(crate) mod boot_id_key;
 pub(crate) mod boots;
+pub(crate) mod damage_history;
 pub mod identity;
 pub(crate) mod last_recovery;
 pub mod moved;

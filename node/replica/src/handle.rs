@@ -21,6 +21,8 @@ mod repair;
 mod restored_volumes;
 mod staging;
 mod users;
+mod value_copies;
+mod value_repair;
 mod version;
 mod views;
 
@@ -50,6 +52,7 @@ use crate::error::RequestError;
 use crate::limits::accounts::Accounts;
 use crate::limits::memory::ClientMemory;
 use crate::metrics::{Counter, Metrics};
+use crate::repair_wait::RepairWait;
 use crate::requests::{ClientRequest, Reply};
 use crate::running::RunningMember;
 use crate::tasks::driver::Input;
@@ -215,10 +218,21 @@ impl Handle {
 
     pub(crate) async fn hash_own_keys(&self, revision: i64) -> Result<KvHash, RequestError> {
         let running = self.running()?;
-        let turn = Arc::clone(&self.shared.hashing).lock_owned();
-        let turn = tokio::time::timeout(running.request_timeout, turn).await;
-        let turn = turn.map_err(|_| RequestError::TooManyRequests)?;
-        hashing::hash_kv(running, revision, turn).await
+        let mut wait = RepairWait::default();
+        loop {
+            let turn = Arc::clone(&self.shared.hashing).lock_owned();
+            let turn = tokio::time::timeout(running.request_timeout, turn).await;
+            let turn = turn.map_err(|_| RequestError::TooManyRequests)?;
+            let hash = hashing::hash_kv(running, revision, turn).await;
+            if !matches!(hash, Err(RequestError::Unreadable(_))) {
+                return hash;
+            }
+            // The store's maintenance has yet to publish what this hash has found.
+            running.shared.store.changed().await;
+            if !wait.for_store(&running.shared).await {
+                return hash;
+            }
+        }
     }
 
     /// Completes once this member has known no leader for three election timeouts.

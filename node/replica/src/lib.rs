@@ -26,6 +26,7 @@ mod limits;
 mod memory_gate;
 pub mod metrics;
 mod prefix_gate;
+mod repair_wait;
 pub mod request_threads;
 mod requests;
 mod running;

@@ -41,6 +41,7 @@ use crate::limits::caller::Caller;
 use crate::limits::memory::MemoryUse;
 use crate::limits::pool::Pool;
 use crate::metrics::Metrics;
+use crate::repair_wait::expects_repair;
 use crate::shared_status::SharedStatus;
 
 /// How many new writes are visited while the state is locked. The watchers of a revision with more writes
@@ -142,7 +143,13 @@ impl WatchTask {
         let (inputs_out, inputs) = mpsc::unbounded_channel();
         let pace = Arc::new(DiskPace::default());
         let watcher_memory = answers.clients.pool(MemoryUse::Watchers);
-        let history = HistoryReader::new(Arc::clone(&state), answers, Arc::clone(&pace), metrics);
+        let history = HistoryReader::new(
+            Arc::clone(&state),
+            Arc::clone(&shared),
+            answers,
+            Arc::clone(&pace),
+            metrics,
+        );
         let opener = WatchOpener {
             inputs: inputs_out.clone(),
             next_stream: AtomicU64::new(0),
@@ -356,13 +363,21 @@ impl WatchTask {
         let needs_prev_kv = self.watchers.counts().with_prev_kv > 0;
         // If the last revision isn't complete, it is read again.
         events.retain(|event| event.revision() < next);
-        let read =
-            move |event: &LocatedEvent<_>| history::read_event(event, needs_prev_kv).map(Arc::new);
+        let may_wait = expects_repair(&self.shared);
+        let read = move |event: &LocatedEvent<_>| {
+            history::read_event(event, needs_prev_kv, may_wait).map(Arc::new)
+        };
         let is_in_memory = move |event: &LocatedEvent<_>| event.is_in_memory(needs_prev_kv);
         let ahead = move |rest: &[_]| LocatedEvent::read_ahead(rest, needs_prev_kv);
         let events = self.pace.read_all(events, is_in_memory, ahead, read);
-        let Some(events) = events.await.transpose()? else {
-            return Ok(true); // The node is stopping.
+        let events = match events.await {
+            // Only the watchers that need the value wait for its repair.
+            Some(Err(error)) if may_wait && error.is_damage() => {
+                self.leave_to_history(first).await;
+                return Ok(true);
+            }
+            Some(read) => read?,
+            None => return Ok(true), // The node is stopping.
         };
         let queues = &mut self.queues;
         let send = |stream, response| try_push(queues, stream, response);

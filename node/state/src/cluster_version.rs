@@ -13,6 +13,7 @@
 //! | 8 | [`crate::command::Command::MarkLeadership`], [`crate::command::Command::GrantExit`] |
 //! | 9 | [`crate::command::Command::ChangeQuotas`] |
 //! | 10 | [`crate::ImportStep::Adopt`] |
+//! | 11 | members fetch damaged values from their peers, and the ledger records that |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected, support it, and have
@@ -57,8 +58,10 @@ impl ClusterVersion {
     pub const PREFIX_QUOTAS: Self = Self(9);
     /// From this version on, imported data can bypass the log.
     pub const STAGES: Self = Self(10);
+    /// From this version on, a member fetches damaged values from its peers.
+    pub const REPAIRS_VALUES: Self = Self(11);
     /// The highest version that this build supports.
-    pub const HIGHEST: Self = Self(10);
+    pub const HIGHEST: Self = Self(11);
 }
 
 impl Default for ClusterVersion {

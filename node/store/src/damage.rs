@@ -45,7 +45,7 @@ impl<F: Fs> Store<F> {
     /// [`Store::record_damage`].
     #[must_use]
     pub fn damage(&self) -> DamageStatus {
-        let lost = self.findings().map(|(.., it)| self.lost_values(it));
+        let lost = self.findings().map(|(.., it)| self.count_lost(it));
         DamageStatus {
             segments: self.findings().count(),
             lost_values: lost.sum(),
@@ -103,14 +103,21 @@ impl<F: Fs> Store<F> {
 
     /// Turns the reports of readers into findings. A reader may have kept a segment that is gone.
     pub(crate) fn take_damage_reports(&mut self) {
-        let log = &mut self.log;
-        for (path, (offset, reason)) in log.damage.take() {
+        for (path, (offset, reason)) in self.log.damage.take() {
+            let log = &self.log;
             let has_path = |slot: &&_| log.table.get(**slot).segment.path == path;
-            let Some(slot) = log.order.iter().find(has_path) else {
+            let Some(&slot) = log.order.iter().find(has_path) else {
                 continue;
             };
-            let state = log.table.get_mut(*slot);
-            if state.finding.is_none() {
+            // The repair of any other segment reads all its records anyway.
+            let may_be_new = (log.table.get(slot).finding.as_ref()).is_some_and(|it| {
+                let mut lost = it.lost.iter().flatten();
+                self.is_settled(it) && !lost.any(|it| it.write.location.offset() == offset)
+            });
+            let state = self.log.table.get_mut(slot);
+            if let Some(finding) = &mut state.finding {
+                finding.is_outdated |= may_be_new;
+            } else {
                 warn!(segment = %path.display(), offset, reason, "found damage in the store; check this member's disk");
                 (state.finding, state.wants_outline) = (Some(Finding::new(offset, reason)), false);
             }
@@ -119,7 +126,10 @@ impl<F: Fs> Store<F> {
 
     /// Returns the position in `log.order` of the segment that must be rewritten next for the sake of a damaged one.
     pub(crate) fn choose_for_repair(&self) -> Option<usize> {
-        if let Some((at, ..)) = self.findings().find(|(.., it)| it.lost.is_none()) {
+        if let Some((at, ..)) = self
+            .findings()
+            .find(|(.., it)| it.lost.is_none() || it.is_outdated)
+        {
             return Some(at);
         }
         let listed = self.log.listed().count();
@@ -133,7 +143,8 @@ impl<F: Fs> Store<F> {
     pub(crate) fn repair_purpose(&self, finding: &Finding) -> Purpose {
         match finding.lost {
             None => Purpose::Examine,
-            Some(_) if self.lost_values(finding) == 0 => Purpose::Copy,
+            Some(_) if finding.is_outdated => Purpose::Examine,
+            Some(_) if self.count_lost(finding) == 0 => Purpose::Copy,
             Some(_) => Purpose::Outline,
         }
     }
@@ -147,7 +158,7 @@ impl<F: Fs> Store<F> {
             return false;
         };
         at + 1 == self.log.order.len()
-            && self.lost_values(finding) > 0
+            && self.count_lost(finding) > 0
             && self.manifest.holds(|manifest| {
                 cut.sequence >= manifest.durable_before
                     && cut.last_index.max(manifest.applied.index) >= base
@@ -155,19 +166,27 @@ impl<F: Fs> Store<F> {
     }
 
     fn is_settled(&self, finding: &Finding) -> bool {
-        finding.has_outline && self.lost_values(finding) > 0
+        finding.has_outline && !finding.is_outdated && self.count_lost(finding) > 0
     }
 
-    fn lost_values(&self, finding: &Finding) -> usize {
-        let is_live = |it: &&LiveWrite| match it.namespace {
+    fn count_lost(&self, finding: &Finding) -> usize {
+        self.still_needed(finding).count()
+    }
+
+    /// Returns the lost records of a segment that are not dead.
+    pub(crate) fn still_needed<'a>(
+        &self,
+        finding: &'a Finding,
+    ) -> impl Iterator<Item = &'a LiveWrite> {
+        let is_live = move |it: &&LiveWrite| match it.namespace {
             Namespace::Keys => self.index.find(&it.key, it.write.revision()).is_some(),
             Namespace::Blobs => self.blobs.find(&it.key).is_some(),
         };
-        finding.lost.iter().flatten().filter(is_live).count()
+        finding.lost.iter().flatten().filter(is_live)
     }
 
     /// Returns the damaged segments with their positions in `log.order`, oldest first.
-    fn findings(&self) -> impl Iterator<Item = (usize, &SegmentState<F>, &Finding)> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = (usize, &SegmentState<F>, &Finding)> {
         let states = self.log.order.iter().map(|slot| self.log.table.get(*slot));
         (states.enumerate()).filter_map(|(at, state)| Some((at, state, state.finding.as_ref()?)))
     }

@@ -55,7 +55,7 @@ pub(crate) fn create_store_files<F: Fs>(
     ManifestFile::create(fs, root, &first_manifest(epoch, checkpoint))
 }
 
-/// Durably deletes all segments in `dir` except `keep`, with their outlines and findings. Crashes and rewrites
+/// Durably deletes all segments in `dir` except `keep`, with their outlines, findings and patches. Crashes and rewrites
 /// leave such files behind.
 pub(crate) fn delete_other_segments<F: Fs>(
     fs: &F,
@@ -65,6 +65,7 @@ pub(crate) fn delete_other_segments<F: Fs>(
     for name in list(fs, dir)? {
         let id = SegmentId::of(&name).or_else(|| outline::segment_of(&name));
         let id = id.or_else(|| finding::segment_of(&name));
+        let id = id.or_else(|| SegmentId::of_patches(&name));
         if id.is_some_and(|id| !keep.contains(&id)) {
             remove_file(fs, &dir.join(name))?;
         }

@@ -31,6 +31,8 @@ pub(crate) struct Finding {
     pub(crate) is_recorded: bool,
     /// The live records that couldn't be read; `None` before the segment was examined.
     pub(crate) lost: Option<Vec<LiveWrite>>,
+    /// Whether a reader has met damage since then that may be new.
+    pub(crate) is_outdated: bool,
     /// Whether a start can load the segment without reading its frames.
     pub(crate) has_outline: bool,
     /// Where a start would cut the log off, if the segment is the newest one.
@@ -46,6 +48,7 @@ pub(crate) struct Cut {
 }
 
 /// A record that the index refers to.
+#[derive(Clone)]
 pub(crate) struct LiveWrite {
     pub(crate) namespace: Namespace,
     pub(crate) key: Key,
@@ -61,6 +64,7 @@ impl Finding {
             reason,
             is_recorded: false,
             lost: None,
+            is_outdated: false,
             has_outline: false,
             cut: None,
         }

@@ -45,8 +45,8 @@
 //!
 //! # Damage
 //! A read fails if the checksum of its record doesn't match, and the other records stay readable. The store records
-//! the damage, and rewrites the segment if the index proves that only dead records are affected; see the module
-//! `repair` and [`Store::damage`].
+//! the damage, and rewrites the segment once no needed record is lost; see the module `repair` and [`Store::damage`].
+//! Other stores supply the lost records; see the module `value_copies`.
 //!
 //! # Errors
 //! - [`RequestError`]: the request is invalid. [`PutOp::validate`] and its siblings check this
@@ -110,6 +110,7 @@ mod operation_counts;
 mod options;
 mod outline;
 mod packing;
+mod patch;
 mod prefix_counters;
 mod range;
 mod receive;
@@ -137,6 +138,7 @@ mod tombstone_groups;
 mod txn;
 mod usage;
 mod validate;
+mod value_copies;
 mod versions;
 mod write;
 mod write_lock;
@@ -203,5 +205,6 @@ pub use store::{Opened, Store};
 pub use sync::{Checkpoint, Checkpointed, SyncPoint, Synced};
 pub use usage::{Child, Children, Usage, UsageScan};
 pub use validate::NESTED_TXNS_MAX;
+pub use value_copies::{CopyReader, LostValue, NoCopy, Patched, ValueId};
 pub use versions::{KeyVersions, Version};
 pub use write_lock::WriteLock;

@@ -144,11 +144,29 @@ impl DecodedRecord {
         damage: &DamageReport,
     ) -> Result<Self, StoreIoError> {
         let read = in_buffer.map_or_else(|| read_record(segment, key, write), Ok);
-        damage
-            .record_damage(read.and_then(|bytes| Self::decode(&bytes.into(), segment, key, write)))
+        damage.record_damage(match read {
+            Ok(bytes) => Self::decode(&bytes.into(), segment, key, write),
+            Err(error) => Self::read_patch(segment, key, write).ok_or(error),
+        })
     }
 
+    /// Decodes the segment's record, or else its patch.
     fn decode<F: Fs>(
+        bytes: &Bytes,
+        segment: &Segment<F>,
+        key: &[u8],
+        write: &RecordRef,
+    ) -> Result<Self, StoreIoError> {
+        Self::verify(bytes, segment, key, write)
+            .or_else(|error| Self::read_patch(segment, key, write).ok_or(error))
+    }
+
+    #[cold]
+    fn read_patch<F: Fs>(segment: &Segment<F>, key: &[u8], write: &RecordRef) -> Option<Self> {
+        Self::verify(&read_patch(segment, key, write)?, segment, key, write).ok()
+    }
+
+    fn verify<F: Fs>(
         bytes: &Bytes,
         segment: &Segment<F>,
         key: &[u8],
@@ -192,6 +210,14 @@ fn read_record<F: Fs>(
     Ok(bytes)
 }
 
+fn read_patch<F: Fs>(segment: &Segment<F>, key: &[u8], write: &RecordRef) -> Option<Bytes> {
+    let (offset, bytes) = (write.location.offset(), write.record_bytes(key));
+    segment
+        .patches
+        .read(offset, bytes as usize)
+        .map(Bytes::from)
+}
+
 /// A handle to read one record without the store. It keeps the segment's file open, even if the
 /// segment is rewritten and deleted.
 pub(crate) struct RecordReader<F: Fs> {
@@ -218,6 +244,20 @@ impl<F: Fs> RecordReader<F> {
         let shared = || self.stretch.as_ref()?.record(&self.segment, key, write);
         let in_buffer = self.in_buffer.clone().or_else(shared);
         DecodedRecord::read(&self.segment, in_buffer, key, write, &self.damage)
+    }
+
+    /// Like [`RecordReader::read`], but returns the record as it is stored.
+    pub(crate) fn read_encoded(
+        &self,
+        key: &[u8],
+        write: &RecordRef,
+    ) -> Result<Bytes, StoreIoError> {
+        let segment = &*self.segment;
+        let verify = |it: Bytes| DecodedRecord::verify(&it, segment, key, write).map(|_| it);
+        let read = (self.in_buffer.clone()).map_or_else(|| read_record(segment, key, write), Ok);
+        let read = read.and_then(|bytes| verify(bytes.into()));
+        let patched = || verify(read_patch(segment, key, write)?).ok();
+        (self.damage).record_damage(read.or_else(|error| patched().ok_or(error)))
     }
 }
 

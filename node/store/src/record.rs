@@ -30,6 +30,8 @@ use raftery_fs::le::{i64_at, u32_at};
 use crate::packing::ValueSize;
 
 const RECORD_HEADER_BYTES: usize = 56;
+/// A record begins with its checksum.
+pub(crate) const CHECKSUM_BYTES: usize = 4;
 const KIND_PUT: u8 = 1;
 const KIND_TOMBSTONE: u8 = 2;
 const KIND_BLOB: u8 = 3;

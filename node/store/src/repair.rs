@@ -6,7 +6,7 @@
 //!   └─ Examine: read each live record
 //!        ├─ all are intact ────> Copy: a new segment replaces the damaged one, as in any rewrite
 //!        └─ some are lost ─────> Outline: save the list of live records, so that the store still opens.
-//!                                The segment stays unchanged. Copy follows once the lost records are dead.
+//!                                The segment stays unchanged. Copy follows once the lost records are patched or dead.
 //! ```
 //!
 //! The index doesn't know [orphans](crate::rewrite), so `Copy` and `Outline` drop them. Both therefore wait until the
@@ -118,19 +118,22 @@ pub(crate) fn read_live<F: Fs>(
         return Ok(Some(bytes));
     }
     bytes.resize(write.record_bytes(key) as usize, 0);
+    let is_intact = |bytes: &[u8]| {
+        Record::decode(bytes).is_some_and(|(record, _)| {
+            record.key == &key[..] && RecordRef::new(&record, write.location) == *write
+        })
+    };
     for read in [F::File::read_at, F::File::read_from_disk_at] {
         match segment.read_with(read, write.location.offset(), &mut bytes) {
             Err(error) if error.is_damage() => continue,
             read => read?,
         }
-        let is_wanted = |(record, _): (Record<'_>, usize)| {
-            record.key == &key[..] && RecordRef::new(&record, write.location) == *write
-        };
-        if Record::decode(&bytes).is_some_and(is_wanted) {
+        if is_intact(&bytes) {
             return Ok(Some(bytes));
         }
     }
-    Ok(None)
+    let patch = segment.patches.read(write.location.offset(), bytes.len());
+    Ok(patch.filter(|it| is_intact(it)))
 }
 
 /// Finds the first damaged frame before offset `end`. Returns `None` if there is none, or if a part of the segment

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use raftery_fs::Fs;
-use tracing::error;
+use tracing::warn;
 
 use crate::error::StoreIoError;
 use crate::finding;
@@ -141,16 +141,18 @@ impl<F: Fs> Store<F> {
                     (state.orphan_bytes, state.orphans_until) = (0, 0);
                     state.superseded_from = i64::MAX;
                 } else {
-                    if let Some(first) = repair.lost.first() {
+                    let known = finding.lost.as_ref().map_or(0, Vec::len);
+                    if let Some(first) = repair.lost.first().filter(|_| repair.lost.len() > known) {
                         finding.offset = first.write.location.offset();
                         finding.reason = "a value that is still needed is unreadable";
-                        error!(
+                        warn!(
                             segment = %state.segment.path.display(),
                             values = repair.lost.len(),
                             first_offset = finding.offset,
-                            "values that are still needed are damaged: requests for them fail on this member"
+                            "values that are still needed are damaged on this member"
                         );
                     }
+                    finding.is_outdated = false;
                     finding.lost = Some(std::mem::take(&mut repair.lost));
                     (finding.has_outline, finding.cut) = (repair.has_outline, repair.cut);
                 }

@@ -255,6 +255,7 @@ impl<F: Fs> RewriteProgress<F> {
                     while let Some(input) = self.inputs.last() {
                         outline::remove(&*self.fs, &input.segment.path);
                         finding::remove(&*self.fs, &input.segment.path);
+                        (input.segment.patches).remove(&*self.fs, &input.segment.path);
                         remove_file(&*self.fs, &input.segment.path)?;
                         // Closing the file frees its disk space.
                         self.inputs.pop();

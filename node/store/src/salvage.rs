@@ -20,6 +20,7 @@ use crate::finding;
 use crate::frame::{FRAME_HEADER_BYTES, Frame, FrameDecoder, PAYLOAD_PREFIX_BYTES};
 use crate::manifest::{Manifest, SealedSegment, epoch_dir};
 use crate::packing::unpack;
+use crate::patch::Patches;
 use crate::record::{Namespace, Record, Revision};
 use crate::segment::{DATA_START, Segment, SegmentId};
 use crate::store::Opened;
@@ -126,9 +127,9 @@ impl<F: Fs> Salvage<F> {
         key: &[u8],
         place: &Place,
     ) -> Result<Option<(Vec<u8>, Vec<u8>)>, StoreIoError> {
-        let mut bytes = vec![0; place.bytes];
-        match self.segments[place.segment].read(place.offset, &mut bytes) {
-            Err(error) if error.is_damage() => return Ok(None),
+        let (segment, mut bytes) = (&self.segments[place.segment], vec![0; place.bytes]);
+        match segment.read(place.offset, &mut bytes) {
+            Err(error) if error.is_damage() => bytes.clear(),
             read => read?,
         }
         let encode = |(record, _): (Record<'_>, usize)| {
@@ -144,7 +145,11 @@ impl<F: Fs> Salvage<F> {
             let value = encoded.split_off(key_bytes);
             Some((encoded, value))
         };
-        Ok(Record::decode(&bytes).and_then(encode))
+        let patched = || {
+            let patch = segment.patches.read(place.offset, place.bytes)?;
+            encode(Record::decode(&patch)?)
+        };
+        Ok(Record::decode(&bytes).and_then(encode).or_else(patched))
     }
 }
 
@@ -193,6 +198,7 @@ impl<F: Fs> Search<F> {
             id: sealed.id,
             salt: sealed.salt,
             sequence: 0,
+            patches: Patches::open(fs, &path),
             path: path.clone(),
             file,
         };

@@ -32,6 +32,7 @@ use raftery_fs::{Fs, FsFile, is_sector_error};
 
 use crate::dir::remove_file;
 use crate::error::StoreIoError;
+use crate::patch::{self, Patches};
 use raftery_fs::le::{u32_at, u64_at};
 
 /// Offset of the first frame in a segment. The header has its own page, so appending frames never
@@ -77,6 +78,11 @@ impl SegmentId {
         };
         (name == id.file_name()).then_some(id)
     }
+
+    /// Returns the segment whose patch file has this name.
+    pub(crate) fn of_patches(name: &str) -> Option<Self> {
+        Self::of(&format!("{}log", name.strip_suffix(patch::EXTENSION)?))
+    }
 }
 
 /// An open segment of the revision log.
@@ -87,6 +93,7 @@ pub(crate) struct Segment<F: Fs> {
     pub(crate) sequence: u64,
     pub(crate) path: PathBuf,
     pub(crate) file: F::File,
+    pub(crate) patches: Patches<F>,
 }
 
 impl<F: Fs> Segment<F> {
@@ -128,6 +135,7 @@ impl<F: Fs> Segment<F> {
             id,
             salt,
             sequence: 0,
+            patches: Patches::none(),
             path,
             file,
         })
@@ -172,6 +180,7 @@ impl<F: Fs> Segment<F> {
             id,
             salt: u64_at(&header, 32),
             sequence: u64_at(&header, 40),
+            patches: Patches::open(fs, &path),
             path,
             file,
         })

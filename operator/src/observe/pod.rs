@@ -149,7 +149,9 @@ fn container_run_time(ended: &ContainerStateTerminated) -> Duration {
 /// Returns the last line that mentions an error, or else the last line. Removes the timestamp,
 /// which would make the same failure look different each time.
 fn find_last_error_line(log: &str) -> String {
-    let lines = || log.lines().map(str::trim).filter(|line| !line.is_empty());
+    // The keys of lost values must not reach Events and the status.
+    let is_public = |line: &&str| !line.is_empty() && !line.contains("lost_key");
+    let lines = || log.lines().map(str::trim).filter(is_public);
     let last = lines()
         .rfind(|line| line.to_ascii_lowercase().contains("error"))
         .or_else(|| lines().next_back())
@@ -169,6 +171,12 @@ mod tests {
 
     fn pod(status: &Value) -> Pod {
         serde_json::from_value(json!({"status": status})).unwrap()
+    }
+
+    #[test]
+    fn the_key_of_a_lost_value_is_never_quoted() {
+        let log = "INFO serving\nERROR no member has this value lost_key=\"/a\" revision=2\n";
+        assert_eq!(find_last_error_line(log), "INFO serving");
     }
 
     fn after_crash(state: &Value, started: bool) -> raftery_plan::Pod {

@@ -11,10 +11,10 @@ use futures::{Stream, StreamExt};
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_proto::peer::peer_server::{Peer, PeerServer};
 use raftery_proto::peer::{
-    CheckStoreRequest, CheckStoreResponse, ForwardRequest, ForwardResponse,
-    GetBootstrapInfoRequest, GetBootstrapInfoResponse, GetOverviewRequest, GetOverviewResponse,
-    HashKeysRequest, HashKeysResponse, JoinRequest, JoinResponse, PeerFrame, PeerNotice,
-    SnapshotFrame, SnapshotProgress, StageRequest, StageState,
+    CheckStoreRequest, CheckStoreResponse, FetchValuesRequest, FetchValuesResponse, ForwardRequest,
+    ForwardResponse, GetBootstrapInfoRequest, GetBootstrapInfoResponse, GetOverviewRequest,
+    GetOverviewResponse, HashKeysRequest, HashKeysResponse, JoinRequest, JoinResponse, PeerFrame,
+    PeerNotice, SnapshotFrame, SnapshotProgress, StageRequest, StageState,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -290,6 +290,13 @@ impl Peer for PeerService {
         request: Request<CheckStoreRequest>,
     ) -> Result<Response<CheckStoreResponse>, Status> {
         self.0.client()?.check_store(request.into_inner()).await
+    }
+
+    async fn fetch_values(
+        &self,
+        request: Request<FetchValuesRequest>,
+    ) -> Result<Response<FetchValuesResponse>, Status> {
+        self.0.client()?.fetch_values(request.into_inner()).await
     }
 
     async fn stage(&self, request: Request<StageRequest>) -> Result<Response<StageState>, Status> {

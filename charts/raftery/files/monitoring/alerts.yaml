@@ -73,8 +73,8 @@ groups:
     annotations:
       summary: A member has lost values because its store is damaged.
       description: >-
-        Member {{ $labels.instance }} of {{ $labels.raftcluster }} cannot read some of its values, and keeps running
-        because it cannot be replaced yet. Its log says why.
+        Member {{ $labels.instance }} of {{ $labels.raftcluster }} cannot read some of its values, and no peer
+        has supplied them. Its log says why.
       runbook_url: docs/guides/runbooks.md#rafterystoredamaged
   - alert: RafteryDataCorrupt
     expr: max by (namespace, raftcluster) (raftery_alarm{alarm="CORRUPT"}) == 1

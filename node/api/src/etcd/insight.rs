@@ -64,7 +64,7 @@ impl Insight for InsightService {
         request: Request<pb::MemberRequest>,
     ) -> Result<Response<pb::MemberResponse>, Status> {
         let Sources { tls, recorder } = &self.1;
-        let member = member::describe(client_of(&request)?.handle(), tls, recorder).await?;
+        let member = member::describe(&client_of(&request)?, tls, recorder).await?;
         respond(&self.0, None, move || member).await
     }
 

@@ -14,7 +14,7 @@ use raftery_ledger::LedgerBatch;
 use raftery_raft::{
     Entry, Heartbeat, Instant, MemberId, MessageBody, PeerMessage, RoleKind, Status, Term, Timers,
 };
-use raftery_state::Settings;
+use raftery_state::{ClusterVersion, Settings};
 
 use super::held::HeldWindows;
 use super::surroundings::Surroundings;
@@ -48,6 +48,8 @@ pub(super) struct MemberJudge {
     distances: BTreeMap<MemberId, Highest<Reverse<Duration>>>,
     /// Why the leader of this term has asked this member to take over.
     mandate: Option<(Term, Mandate)>,
+    /// The damaged values that members have fetched, until they are in a batch or in this member's report.
+    repaired_values: BTreeMap<MemberId, u32>,
     pub(super) places_leader: bool,
 }
 
@@ -99,6 +101,7 @@ impl MemberJudge {
             starts: BTreeMap::new(),
             distances: BTreeMap::new(),
             mandate: None,
+            repaired_values: BTreeMap::new(),
             places_leader: true,
         }
     }
@@ -112,6 +115,7 @@ impl MemberJudge {
         self.starts.retain(|id, _| status.membership.contains(*id));
         self.distances
             .retain(|id, _| status.membership.contains(*id));
+        (self.repaired_values).retain(|id, _| status.membership.contains(*id));
         let is_new_term = self.term != status.term;
         (self.term, self.leader) = (status.term, status.leader);
         if status.role != RoleKind::Leader {
@@ -241,6 +245,14 @@ impl MemberJudge {
         self.meter.on_repair();
     }
 
+    /// Called when a peer, or else this member, has fetched damaged values.
+    pub(super) fn on_values_repaired(&mut self, peer: Option<MemberId>, values: u32) {
+        if values > 0 {
+            let sum = (self.repaired_values.entry(peer.unwrap_or(self.me))).or_default();
+            *sum = sum.saturating_add(values);
+        }
+    }
+
     /// Called when a peer has answered after the time `took`.
     pub(super) fn on_round_trip(&mut self, now: Instant, peer: MemberId, took: Duration) {
         self.meter.on_round_trip(behaviour_id(peer), took);
@@ -303,6 +315,7 @@ impl MemberJudge {
 
     /// Called when a follower's report has arrived.
     pub(super) fn on_report(&mut self, from: MemberId, report: FollowerReport) {
+        self.on_values_repaired(Some(from), report.repaired_values);
         if let Some(leading) = &mut self.leading
             && report.term == self.term
         {
@@ -389,6 +402,7 @@ impl MemberJudge {
             term: self.term,
             report,
             former_leader,
+            repaired_values: self.repaired_values.remove(&self.me).unwrap_or(0),
         };
         Some((leader, report))
     }
@@ -435,6 +449,13 @@ impl MemberJudge {
             let views: Vec<_> = leading.former_leader_ratings.values().copied().collect();
             verdicts.extend(behaviour::judge_former_leader(&views, scoring));
         }
+        if settings.cluster_version >= ClusterVersion::REPAIRS_VALUES {
+            verdicts.extend(self.repaired_values.iter().map(|(id, values)| Verdict {
+                member: behaviour_id(*id),
+                points: 0,
+                reason: behaviour::Reason::ValuesRepaired { values: *values },
+            }));
+        }
         leading.calm.on_window(&observations, &verdicts, scoring);
         let intervals = observations
             .into_iter()
@@ -463,6 +484,9 @@ impl MemberJudge {
         leading.recorded_scoring = Some(scoring);
         for verdict in verdicts {
             let member = MemberId(verdict.member.0);
+            if let behaviour::Reason::ValuesRepaired { .. } = verdict.reason {
+                self.repaired_values.remove(&member);
+            }
             let unconfirmed = UnconfirmedVerdict {
                 notice: VerdictNotice {
                     term: self.term,

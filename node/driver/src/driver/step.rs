@@ -89,6 +89,7 @@ impl<C: Clients> Driver<C> {
             Input::OldEntries(to, entries) => self.on_old_entries(now, to, entries),
             Input::SnapshotSent(to, last) => self.on_snapshot_sent(now, to, last),
             Input::SpaceChanged(user, has_space) => self.on_space_changed(now, user, has_space),
+            Input::ValuesRepaired(values) => self.work.behaviour.on_values_repaired(values),
             Input::FreeSpace => self.free_space(now),
 
             Input::Applied(index) => self.on_applied(now, index),

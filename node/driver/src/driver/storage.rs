@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use raftery_raft::{Entry, Instant, LogId, LogIndex, MemberId, PersistSeq};
+use raftery_raft::{Entry, Instant, LogId, LogIndex, MemberId, PersistSeq, ReadyHandler};
 use raftery_state::command::ClientRequestId;
-use raftery_state::{Members, Settings};
+use raftery_state::{Leadership, Members, Settings};
 
 use super::Driver;
 use crate::clients::Clients;
+use crate::divergence::Stamp;
 use crate::effect::Effect;
 use crate::link::Outgoing;
 
@@ -85,6 +86,24 @@ impl<C: Clients> Driver<C> {
     /// Called when old entries were read for member `to`; none if the log's files no longer contain them.
     pub fn on_old_entries(&mut self, now: Instant, to: MemberId, entries: Vec<Entry>) {
         self.raft.on_old_entries(now, to, entries);
+    }
+
+    /// Sends a snapshot to a member that has all entries, but cannot apply them. Only a leader does.
+    pub fn send_snapshot_to_stalled(&mut self, to: MemberId) {
+        if self.work.is_leader() && to != self.work.me && self.raft.membership().contains(to) {
+            self.work.send_snapshot(to);
+        }
+    }
+
+    /// Returns true if a snapshot up to `last` with these marks is the result of entries that this member has committed.
+    /// Raft never installs such a snapshot, but the state may take it instead of applying them.
+    pub fn has_committed(&mut self, last: LogId, marks: &[Leadership]) -> bool {
+        self.work.marks.update(&self.raft);
+        let stamp = Stamp {
+            at: last,
+            mark: marks.last().copied(),
+        };
+        last.index <= self.raft.commit() && !self.work.marks.contradicts(&self.raft, &stamp)
     }
 
     /// Called when a snapshot up to `last` was sent; `None` if that failed.

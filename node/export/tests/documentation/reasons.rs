@@ -28,6 +28,7 @@ pub(crate) fn all() -> Vec<Reason> {
         Reason::Repaired { times: 1 },
         Reason::SlowLinks { slow: 1, links: 2, fast_micros: 3 },
         Reason::NotMeasured,
+        Reason::ValuesRepaired { values: 1 },
     ]
 }
 
@@ -56,6 +57,7 @@ fn row(reason: &Reason) -> String {
         Reason::Repaired { .. } => (penalty(points.repaired), "The member started to repair its log."),
         Reason::SlowLinks { .. } => ("0".to_owned(), "The member [should not be the leader](#who-leads). The verdict raises its Slowness."),
         Reason::NotMeasured => ("0".to_owned(), "No heartbeat was due, or the member is joining or is catching up after a restart."),
+        Reason::ValuesRepaired { .. } => ("0".to_owned(), "The member [fetched damaged values from its peers](guides/damaged-store.md)."),
     };
     format!("| `{}` | {points} | {meaning} |\n", reason.name())
 }

@@ -19,6 +19,7 @@ use crate::data::state_lock::State;
 use crate::disk_share::DiskShare;
 use crate::error::RequestError;
 use crate::handle::Header;
+use crate::repair_wait::RepairWait;
 use crate::running::RunningMember;
 use crate::user_table;
 
@@ -64,6 +65,10 @@ impl Client {
     pub async fn snapshot(&self, has_keys: bool) -> Result<(Header, SnapshotStream), RequestError> {
         let running = Arc::clone(self.handle().running_and_open()?);
         self.authorize(Need::Backup).await?;
+        // If the damage stays, the snapshot fails with the details.
+        if has_keys {
+            RepairWait::default().for_store(&running.shared).await;
+        }
         let turns = match has_keys {
             true => &self.shared.exporting,
             false => &self.shared.exporting_without_keys,

@@ -102,7 +102,7 @@ pub(super) async fn check_many_keys(
 pub(super) async fn read_range(
     running: &Arc<RunningMember>,
     login: &Login,
-    op: RangeOp,
+    op: &RangeOp,
     encode: EncodePair,
 ) -> Result<ReadAnswer<RangeResult, LargeRange>, RequestError> {
     {
@@ -117,7 +117,7 @@ pub(super) async fn read_range(
             return Ok(answer);
         }
     }
-    let login = login.clone();
+    let (login, op) = (login.clone(), op.clone());
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
         let state = running.lock_state();
         check(&state, &login, Need::Read(&op.range))?;
@@ -162,22 +162,22 @@ fn pairs_bytes(kvs: &[KeyValue]) -> u64 {
 pub(super) async fn execute_read_txn(
     running: &Arc<RunningMember>,
     login: &Login,
-    op: TxnOp,
+    op: &TxnOp,
     permit: Option<OwnedSemaphorePermit>,
     encode: EncodePair,
 ) -> Result<ReadAnswer<TxnResult, LargeTxn>, RequestError> {
     {
         // During a large write, comparisons could cost far more than is estimated here.
         let state = running.read_state_between_entries().await;
-        check(&state, login, Need::ReadTxn(&op))?;
-        if !state.store.txn_visits_more_than(FIRST_STEP_VISITS, &op)
-            && state.store.txn_answer_bytes(&op) <= QUICK_TXN_BYTES_MAX
-            && state.store.cold_txn_values(&op).is_empty()
+        check(&state, login, Need::ReadTxn(op))?;
+        if !state.store.txn_visits_more_than(FIRST_STEP_VISITS, op)
+            && state.store.txn_answer_bytes(op) <= QUICK_TXN_BYTES_MAX
+            && state.store.cold_txn_values(op).is_empty()
         {
-            return Ok(ReadAnswer::Small(state.store.read_txn(&op)?));
+            return Ok(ReadAnswer::Small(state.store.read_txn(op)?));
         }
     }
-    let (permit, login) = (Mutex::new(permit), login.clone());
+    let (permit, login, op) = (Mutex::new(permit), login.clone(), op.clone());
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
         let permit = permit.lock().ok().and_then(|mut permit| permit.take());
         let cold = running.lock_state().store.cold_txn_values(&op);

@@ -1,5 +1,7 @@
 //! Handles lost values in this member's store, and the exit requests of damaged peers.
 //!
+//! The member first [asks its peers](super::value_repair). If values stay lost, or if damage recurs:
+//!
 //! ```text
 //! the Raft log still has the values ──> restart, which applies those entries again
 //! it is the only voter, and stalled ──> exit
@@ -17,6 +19,7 @@ use futures::future::join_all;
 use raftery_proto::peer as proto;
 use raftery_raft::{MemberId, PeerState};
 use raftery_state::{ExitRefusal, ExitRequest, StoreCondition};
+use raftery_store::StoreIoError;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 use tracing::{error, info, warn};
@@ -24,6 +27,7 @@ use tracing::{error, info, warn};
 use super::Handle;
 use super::log_reports::report_log;
 use super::membership::successors;
+use super::value_repair::ValueRepair;
 use crate::availability::Availability;
 use crate::events::EventSender;
 use crate::grpc_status::to_status;
@@ -31,8 +35,6 @@ use crate::metrics::{Gauge, Metrics};
 use crate::running::RunningMember;
 use crate::tasks::maintenance::MaintenanceEvent;
 use crate::transport::failure_reason;
-
-const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Returns the number of values that are still needed, but that this member can't read.
@@ -47,19 +49,23 @@ impl Handle {
             return;
         };
         let stalled = stalled_gauge(self.metrics());
+        let mut repair = ValueRepair::new(&self.config().data_dir, self.metrics());
         let (mut found_at, mut logged) = (None, String::new());
         loop {
-            tokio::time::sleep(CHECK_PERIOD).await;
-            self.report_repair(running);
             let health = &running.shared.store;
+            let has_unrepaired = repair.step(running).await;
+            self.report_repair(running);
             let damage = health.damage();
             stalled.set(health.is_stalled().into());
-            if damage.lost_values == 0 {
-                found_at = None;
-                logged.clear();
+            if !has_unrepaired && !health.is_recurring() {
+                if damage.lost_values == 0 {
+                    found_at = None;
+                    logged.clear();
+                }
+                health.changed().await;
                 continue;
             }
-            if damage.needs_replay {
+            if has_unrepaired && damage.needs_replay {
                 warn!("restarting to restore the damaged values from the write-ahead log");
                 self.hand_over_leadership().await;
                 // The log may have been cut meanwhile.
@@ -69,12 +75,19 @@ impl Handle {
                 continue;
             }
             let found_at = *found_at.get_or_insert_with(Instant::now);
-            match self.try_to_leave(running, found_at).await {
+            let wants_exit = health.is_recurring() || repair.has_given_up(running);
+            match self.try_to_leave(running, found_at, wants_exit).await {
                 Ok(why) => {
                     let state = running.read_state().await;
                     // A compaction may have removed the lost values meanwhile.
                     let is_lost = state.store.damage().lost_values > 0;
-                    let Some(damage) = state.store.check().err().filter(|_| is_lost) else {
+                    let lost = state.store.check().err().filter(|_| is_lost);
+                    let recurring = health.is_recurring().then(|| StoreIoError::Damaged {
+                        path: self.config().data_dir.clone(),
+                        offset: 0,
+                        reason: "this disk has damaged values three times within a day",
+                    });
+                    let Some(damage) = lost.or(recurring) else {
                         continue;
                     };
                     error!("exiting because of damage in the store: {why}");
@@ -89,6 +102,7 @@ impl Handle {
                     logged = reason;
                 }
             }
+            health.changed().await;
         }
     }
 
@@ -97,6 +111,7 @@ impl Handle {
         &self,
         running: &RunningMember,
         found_at: Instant,
+        wants_exit: bool,
     ) -> Result<&'static str, String> {
         let health = &running.shared.store;
         let (me, condition) = (running.me.id, health.condition());
@@ -125,6 +140,9 @@ impl Handle {
             // The next check tries again.
             let _ = self.pass_leadership(Some(to)).await;
             return Err("it must give up leadership first".to_owned());
+        }
+        if !wants_exit {
+            return Err("it is trying to fetch the values from its peers".to_owned());
         }
         let exit = proto::ExitRequest {
             condition: encode(condition).into(),

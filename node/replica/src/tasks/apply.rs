@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raftery_driver::{AppliedChanges, Committed, SpaceUser, Waiter};
-use raftery_raft::LogIndex;
+use raftery_driver::{AppliedChanges, Committed, SpaceUser, Waiter, WriteError};
+use raftery_raft::{LogId, LogIndex};
 use raftery_state::command::Outcome;
 use raftery_state::{Alarms, ApplyOptions, ClusterState, QuotaRules, StateError};
 use raftery_store::WriteLock;
@@ -16,6 +16,7 @@ use crate::data::state_lock::{self, LOCK_TIME_MAX, State, StateLock};
 use crate::error::RequestError;
 use crate::events::EventSender;
 use crate::metrics::{Counter, Metrics};
+use crate::repair_wait::RepairWait;
 use crate::requests::{DriverInput, ProposalReply};
 use crate::shared_status::SharedStatus;
 use crate::transport::ReceivedState;
@@ -25,7 +26,7 @@ const ENTRIES_PER_LOCK: usize = 256;
 /// How often this task yields to other tasks when the state is locked, before a separate thread waits
 /// for the lock.
 const LOCK_ATTEMPTS_MAX: usize = 16;
-/// How long to wait before retrying an entry after the disk was full, or a value was unreadable.
+/// How long to wait before retrying an entry after the disk was full.
 const SPACE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a member whose memory is full checks whether a sweep has freed some.
 const SWEEP_CHECK_PERIOD: Duration = Duration::from_millis(10);
@@ -43,6 +44,8 @@ pub(crate) enum ApplyWork {
     Entries(Vec<CommittedEntry>),
     /// Replace the state by a received snapshot.
     Install(Box<ReceivedState>),
+    /// If the next entry needs a lost value, replace the state by this snapshot of committed entries, and skip those.
+    SkipTo(Box<ReceivedState>),
 }
 
 /// The task that applies committed entries to the replicated state.
@@ -109,6 +112,8 @@ impl ApplyTask {
                 Ok(Some(ApplyWork::Install(received))) => {
                     apply.replace_state(&mut work, received).await?;
                 }
+                // The value was repaired meanwhile.
+                Ok(Some(ApplyWork::SkipTo(_))) => {}
                 Ok(None) => return Ok(()),
                 // No new work has arrived: check whether the disk has space for what is buffered.
                 Err(_) => drop(apply.apply_some(&mut work).await?),
@@ -123,7 +128,35 @@ impl ApplyTask {
     ) -> Result<(), StateError> {
         let install =
             |apply: &Self, work: &mut ApplyProgress| apply.install(*received, &mut work.reported);
-        self.run_blocking(work, install).await
+        let (last, lease_clock_ms) = self.run_blocking(work, install).await?;
+        let _ = self
+            .driver
+            .send(DriverInput::Installed(last, lease_clock_ms));
+        self.applied.send_replace(last.index);
+        work.response_wait = None;
+        Ok(())
+    }
+
+    /// The log and the driver are not affected: they see the entries up to the snapshot being applied one by one.
+    async fn skip_to(
+        self: &Arc<Self>,
+        work: &mut ApplyProgress,
+        received: Box<ReceivedState>,
+    ) -> Result<(), StateError> {
+        let last = LogIndex(received.state.at().index);
+        if work
+            .waiting
+            .front()
+            .is_some_and(|it| it.entry.id.index <= last)
+        {
+            let install = |apply: &Self, work: &mut ApplyProgress| {
+                apply.install(*received, &mut work.reported)
+            };
+            self.run_blocking(work, install).await?;
+            (work.skipped_to, work.response_wait) = (last, None);
+            self.shared.store.set_stalled(false);
+        }
+        Ok(())
     }
 
     async fn apply_entries(
@@ -155,9 +188,13 @@ impl ApplyTask {
                             self.shared.store.set_stalled(false);
                             return Ok(());
                         }
+                        ApplyWork::SkipTo(received) => self.skip_to(work, received).await?,
                     }
                 }
-                tokio::time::sleep(SPACE_RETRY_AFTER).await;
+                match self.shared.store.is_stalled() || work.response_wait.is_some() {
+                    true => self.shared.store.changed().await,
+                    false => tokio::time::sleep(SPACE_RETRY_AFTER).await,
+                }
                 continue;
             }
             // Notify the driver before the clients, since a client may read as soon as it has its
@@ -260,17 +297,29 @@ impl ApplyTask {
     ) -> Result<AppliedChunk, StateError> {
         let started = Instant::now();
         let ApplyProgress {
-            waiting, reported, ..
+            waiting,
+            reported,
+            response_wait,
+            skipped_to,
+            ..
         } = work;
         let waiting_before = waiting.len();
         let mut answers = Vec::new();
         let mut result = Ok(());
         let mut is_next_long = false;
+        let mut last_skipped = None;
         let count_max = if may_take_long { 1 } else { ENTRIES_PER_LOCK };
         while waiting_before - waiting.len() < count_max {
             let Some(Committed { entry, client }) = waiting.front() else {
                 break;
             };
+            if entry.id.index <= *skipped_to {
+                last_skipped = Some(entry.id.index);
+                if let Some(client) = waiting.pop_front().and_then(|it| it.client) {
+                    client.send(Err(WriteError::FateUnknown.into()));
+                }
+                continue;
+            }
             let options = ApplyOptions {
                 // No answer is needed for a client that has given up waiting.
                 is_awaited: client.as_ref().is_some_and(Waiter::is_waiting),
@@ -284,6 +333,9 @@ impl ApplyTask {
                 }
                 // Perhaps only the response needs the value.
                 Err(error) if error.is_damage() && options.is_awaited => {
+                    if response_wait.get_or_insert_default().goes_on(&self.shared) {
+                        break;
+                    }
                     if let Some(client) = waiting.front_mut().and_then(|it| it.client.take()) {
                         client.send(Err(RequestError::UnreadableResponse(error.to_string())));
                     }
@@ -291,8 +343,8 @@ impl ApplyTask {
                 }
                 Err(error) if error.is_damage() => {
                     if self.shared.store.set_stalled(true) {
-                        error!(entry = %entry.id, %error, "cannot apply an entry that needs a damaged value: this \
-                               member stops applying entries, but keeps logging and voting");
+                        warn!(entry = %entry.id, %error, "cannot apply an entry that needs a damaged value: this \
+                               member applies no entries until the value is repaired, but keeps logging and voting");
                     }
                     break;
                 }
@@ -305,6 +357,7 @@ impl ApplyTask {
                 info!("the damaged value is readable again; applying entries continues");
             }
             let index = entry.id.index;
+            (*response_wait, last_skipped) = (None, None);
             if let Some(input) = DriverInput::of_applied(entry, &outcome) {
                 // Ignore an error: the driver has ended.
                 let _ = self.driver.send(input);
@@ -326,7 +379,7 @@ impl ApplyTask {
             warn!(%last, entries, ?took, "applying entries took longer than --warning-apply-duration");
         }
         Ok(AppliedChunk {
-            applied: state.applied().index,
+            applied: last_skipped.unwrap_or(state.applied().index),
             answers,
             is_next_long,
         })
@@ -362,11 +415,12 @@ impl ApplyTask {
         Ok(())
     }
 
+    /// Returns the snapshot's last entry and its value of the lease clock.
     fn install(
         &self,
         received: ReceivedState,
         reported: &mut ReportedValues,
-    ) -> Result<(), StateError> {
+    ) -> Result<(LogId, u64), StateError> {
         let mut state = self.state.write();
         let frees_index = !received.state.has_index();
         let retired = match state.install(received.state) {
@@ -382,10 +436,6 @@ impl ApplyTask {
         self.publish_changes(&state, reported);
         let lease_clock_ms = state.cluster.leases.clock_ms();
         drop(state);
-        let _ = self
-            .driver
-            .send(DriverInput::Installed(last, lease_clock_ms));
-        self.applied.send_replace(last.index);
         // Readers may still use the files of the replaced state. Files that can't be removed now are
         // removed at the next start.
         tokio::task::spawn_blocking(move || {
@@ -393,7 +443,7 @@ impl ApplyTask {
                 warn!(%error, "cannot remove the files of the replaced state; they will be removed at the next start");
             }
         });
-        Ok(())
+        Ok((last, lease_clock_ms))
     }
 
     /// Publishes the changes of the state to the driver and to requests.
@@ -464,6 +514,10 @@ struct ApplyProgress {
     waiting: VecDeque<CommittedEntry>,
     reported: ReportedValues,
     awaits_sweep_since: Option<Instant>,
+    /// Present since the next entry has first met a damaged value while its client waited.
+    response_wait: Option<RepairWait>,
+    /// The state already has the results of the entries up to this one.
+    skipped_to: LogIndex,
 }
 
 /// The result of applying some entries.

@@ -185,8 +185,11 @@ impl DamageMetrics {
 }
 
 fn publish_damage(state: &StateLock, shared: &SharedStatus, metrics: &DamageMetrics) {
-    let damage = state.read().store.damage();
+    let state = state.read();
+    let damage = state.store.damage();
+    // Under the lock, because the repair from peers publishes its results too.
     shared.store.set_damage(damage);
+    drop(state);
     metrics.segments.set(damage.segments as i64);
     metrics.lost_values.set(damage.lost_values as i64);
     let repaired = &metrics.repaired_segments;

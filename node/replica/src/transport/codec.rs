@@ -19,6 +19,7 @@ pub fn encode_report(follower_report: FollowerReport) -> proto::Report {
         term,
         report,
         former_leader,
+        repaired_values,
     } = follower_report;
     let link = |link: Link| proto::Link {
         peer: link.peer.0,
@@ -35,6 +36,7 @@ pub fn encode_report(follower_report: FollowerReport) -> proto::Report {
         heartbeat_interval_ms: report.heartbeat_interval_ms,
         election_timeout_ms: report.election_timeout_ms,
         repairs: report.repairs,
+        repaired_values,
         former_leader: former_leader.map(|view| proto::LeaderRating {
             leader: view.leader.0,
             term: view.term,
@@ -55,6 +57,7 @@ pub fn decode_report(report: proto::Report) -> FollowerReport {
     };
     FollowerReport {
         term: Term(report.term),
+        repaired_values: report.repaired_values,
         former_leader: report.former_leader.map(|view| LeaderRating {
             leader: behaviour::MemberId(view.leader),
             term: view.term,

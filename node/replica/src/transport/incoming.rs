@@ -478,9 +478,9 @@ impl IncomingStream {
                 is_full: self.streams.shared.is_full(),
                 memory_limit_bytes: container_limit_bytes().unwrap_or(u64::MAX),
                 free_memory: self.streams.shared.memory.free(),
-                is_damaged: self.streams.shared.store.damage().lost_values > 0,
                 held: Some(witness::sign(&self.streams.me, self.streams.shared.held())),
                 is_quarantined: self.streams.shared.divergence().is_some(),
+                is_damaged: self.streams.shared.store.should_not_lead(),
                 ..Default::default()
             };
             // If the answer can't be sent at once, drop it: it would measure the queue and not the

@@ -15,7 +15,9 @@ use crate::limits::answers::AnswerBudget;
 use crate::limits::memory::MemoryUse;
 use crate::limits::pool::{Held, Pool};
 use crate::metrics::Metrics;
+use crate::repair_wait::RepairWait;
 use crate::request_threads;
+use crate::shared_status::SharedStatus;
 
 /// How many writes may be visited on the thread that also sends heartbeats. Each may need the disk.
 const FIRST_STEP_VISITS: usize = 100;
@@ -33,6 +35,7 @@ const THREADS_MAX: u64 = 8;
 #[derive(Debug)]
 pub(super) struct HistoryReader {
     state: Arc<StateLock>,
+    shared: Arc<SharedStatus>,
     answers: Arc<AnswerBudget>,
     pace: Arc<DiskPace>,
     threads: Arc<Pool>,
@@ -78,6 +81,7 @@ type Step = (LocatedEvents<RealFs>, i64);
 impl HistoryReader {
     pub(super) fn new(
         state: Arc<StateLock>,
+        shared: Arc<SharedStatus>,
         answers: Arc<AnswerBudget>,
         pace: Arc<DiskPace>,
         metrics: &Metrics,
@@ -85,6 +89,7 @@ impl HistoryReader {
         Self {
             memory: answers.clients.pool(MemoryUse::WatchEvents),
             state,
+            shared,
             answers,
             pace,
             threads: Arc::new(Pool::in_turns("history_threads", THREADS_MAX, metrics)),
@@ -116,8 +121,31 @@ impl HistoryReader {
         mut catch_up: CatchUp,
         room: &Arc<Room>,
     ) -> Option<(CatchUp, Result<ReadPart, StoreIoError>)> {
+        let (mut wait, mut may_wait) = (RepairWait::default(), true);
+        loop {
+            let read;
+            (catch_up, read) = self.read_once(catch_up, room, may_wait).await?;
+            if !may_wait || !read.as_ref().is_err_and(StoreIoError::is_damage) {
+                return Some((catch_up, read));
+            }
+            may_wait = wait.goes_on(&self.shared);
+            if may_wait {
+                self.shared.store.changed().await;
+            }
+        }
+    }
+
+    async fn read_once(
+        self: &Arc<Self>,
+        mut catch_up: CatchUp,
+        room: &Arc<Room>,
+        may_wait: bool,
+    ) -> Option<(CatchUp, Result<ReadPart, StoreIoError>)> {
         if catch_up.fragment_start().is_none()
-            && let Some(read) = self.read_quickly(&catch_up, room).await.transpose()
+            && let Some(read) = self
+                .read_quickly(&catch_up, room, may_wait)
+                .await
+                .transpose()
         {
             return Some((catch_up, read));
         }
@@ -127,7 +155,7 @@ impl HistoryReader {
             let (reader, for_room) = (Arc::clone(self), Arc::clone(room));
             let read = request_threads::spawn(move || {
                 let _thread = thread;
-                let attempt = reader.read_in_steps(&catch_up, &for_room, memory);
+                let attempt = reader.read_in_steps(&catch_up, &for_room, memory, may_wait);
                 (catch_up, attempt)
             });
             let attempt;
@@ -150,6 +178,7 @@ impl HistoryReader {
         &self,
         catch_up: &CatchUp,
         room: &Room,
+        may_wait: bool,
     ) -> Result<Option<ReadPart>, StoreIoError> {
         let first = HistoryPosition::start_of(catch_up.from());
         let mut search = EventSearch::new(catch_up.ranges());
@@ -161,7 +190,7 @@ impl HistoryReader {
             Ok((located, newest)) if located.next.revision() > newest => located,
             Ok(_) | Err(_) => return Ok(None),
         };
-        let read = |event: &LocatedEvent<_>| read_event(event, catch_up.needs_prev_kv());
+        let read = |event: &LocatedEvent<_>| read_event(event, catch_up.needs_prev_kv(), may_wait);
         let is_in_memory = |event: &LocatedEvent<_>| event.is_in_memory(catch_up.needs_prev_kv());
         let events = self
             .pace
@@ -178,6 +207,7 @@ impl HistoryReader {
         catch_up: &CatchUp,
         room: &Room,
         memory: Option<(u64, Held)>,
+        may_wait: bool,
     ) -> Result<Attempt, StoreIoError> {
         let is_fragment = catch_up.fragment_start().is_some();
         let first = HistoryPosition::start_of(catch_up.from());
@@ -211,7 +241,7 @@ impl HistoryReader {
                 LocatedEvent::read_ahead(&located.events, with_previous);
             }
             for event in located.events.iter().take_while(|it| it.revision() <= last) {
-                part.push(read_event(event, with_previous)?);
+                part.push(read_event(event, with_previous, may_wait)?);
             }
             part.next = located.next;
             if !part.try_reserve(&self.memory, room) {
@@ -341,14 +371,15 @@ impl Part {
     }
 }
 
-/// Reads an event. If its previous value is damaged, the event has none, as if that were compacted. An error would end
-/// the streams of all watchers that need this event, each time that they resume.
+/// Reads an event. If its previous value is damaged and the caller cannot wait for a repair, the event has none, as if
+/// that were compacted. An error would end the streams of all watchers that need this event, each time that they resume.
 pub(super) fn read_event(
     event: &LocatedEvent<RealFs>,
     with_previous: bool,
+    may_wait: bool,
 ) -> Result<Event, StoreIoError> {
     match event.read(with_previous) {
-        Err(error) if with_previous && error.is_damage() => event.read(false),
+        Err(error) if with_previous && !may_wait && error.is_damage() => event.read(false),
         read => read,
     }
 }

@@ -13,7 +13,7 @@ use crate::result::KeyValue;
 use crate::store::Store;
 
 /// A range that is read chunk by chunk, in key order and at one revision.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ChunkedRange {
     /// The newest revision when the read began.
     current_revision: i64,

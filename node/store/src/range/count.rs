@@ -5,7 +5,7 @@ use crate::key_range::KeyRange;
 use crate::recent_counts::KnownCount;
 
 /// Counts a range in several steps. One is enough unless keys in it were created or deleted after the revision.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct RangeCount {
     range: KeyRange,
     revision: i64,

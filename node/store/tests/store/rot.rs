@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use raftery_fs::{Fs, FsFile, MemFs};
 use raftery_store::{
-    Blob, ExportVisit, KeyRange, RangeOp, ReadError, Salvage, Store, StoreIoError, WriteOp,
+    Blob, ExportVisit, KeyRange, LostValue, NoCopy, RangeOp, ReadError, Salvage, Store,
+    StoreIoError, WriteOp,
 };
 
 use crate::common::{Entry, Generator, Node, OPTIONS, create, delete, dir, open, put, reopen};
@@ -474,5 +475,150 @@ fn a_lost_value_is_left_to_the_raft_log_if_a_start_can_cut_it_off() {
         let opened = Store::open_reaching(fs, dir(), OPTIONS, log_base);
         let applied = opened.unwrap().unwrap().0.applied();
         assert_eq!(applied.index, if needs_replay { 1 } else { 2 });
+    }
+}
+
+/// Patches the lost values of which `peer` has a copy, and returns their number.
+fn fetch(node: &mut Node, peer: &Node) -> Result<usize, StoreIoError> {
+    let lost = node.store.lost_values();
+    let copy = |it: &LostValue<MemFs>| peer.store.find_copy(&it.id())?.read();
+    let copies = Vec::from_iter(lost.iter().filter_map(|it| Some((it, copy(it).ok()?))));
+    let patched = LostValue::patch_all(&copies)?;
+    node.store.on_patched(&patched);
+    Ok(patched.len())
+}
+
+#[test]
+fn a_peer_with_other_files_and_other_packing_repairs_any_damage() {
+    let mut repaired = 0;
+    for seed in 0..20 {
+        println!("seed {seed}");
+        let mut run = Run::new(seed);
+        for _ in 0..6 {
+            run.model.store.set_packs_values(run.draw.rng.bool());
+            run.write();
+            maintain(&mut run.model).unwrap();
+            run.rot();
+            if run.check_repair() {
+                repaired += fetch(&mut run.node, &run.model).unwrap();
+                assert!(!compare_reads(&run.node, &run.model));
+                assert!(!run.check_repair());
+            }
+            assert_eq!(files(&run.fs, "patch"), Vec::<&Path>::new());
+            run.restart();
+        }
+    }
+    assert!(repaired > 20, "{repaired}");
+}
+
+/// Returns a store whose first segment has the key `a` with 3,000 bytes `first`, and `b` with bytes 0x22.
+fn with_two_values(first: u8, packs: bool) -> (MemFs, Node) {
+    let fs = MemFs::new(1);
+    let mut node = create(&fs).unwrap();
+    node.store.set_packs_values(packs);
+    for op in [
+        put("a", vec![first; 3_000]),
+        put("b", vec![0x22; 100]),
+        put(
+            "filler",
+            Vec::from_iter((0..7_000_u32).map(|it| ((it * it) >> 7) as u8)),
+        ),
+        put("last", "value"),
+    ] {
+        node.apply(&Entry::Write(op)).unwrap();
+    }
+    maintain(&mut node).unwrap();
+    node.sync().unwrap();
+    (fs, node)
+}
+
+fn examine(node: &mut Node) -> usize {
+    scrub(node);
+    maintain(node).unwrap();
+    node.store.damage().lost_values
+}
+
+#[test]
+fn any_byte_of_a_record_is_repaired() {
+    let (_, peer) = with_two_values(0x11, true);
+    // The header and the key have 57 bytes.
+    for before_value in 0..=57 {
+        let (fs, mut node) = with_two_values(0x11, false);
+        let (path, value_at) = find(&fs, 0x11);
+        fs.flip_bit(&path, value_at - before_value, 3);
+        assert_eq!(examine(&mut node), 1);
+        assert_eq!(fetch(&mut node, &peer).unwrap(), 1, "{before_value}");
+        assert_eq!(examine(&mut node), 0);
+        assert_eq!(node.state(), peer.state());
+    }
+}
+
+#[test]
+fn the_damaged_checksum_refutes_another_value_of_the_same_revision() {
+    let ((fs, mut node), (_, other)) = (with_two_values(0x11, false), with_two_values(0x12, false));
+    rot(&fs, 0x11);
+    assert_eq!(examine(&mut node), 1);
+    assert_eq!(fetch(&mut node, &other).unwrap(), 0);
+
+    let (lost, (_, peer)) = (node.store.lost_values(), with_two_values(0x11, false));
+    let copy = peer.store.find_copy(&lost[0].id()).unwrap().read().unwrap();
+    let mut flipped = copy.to_vec();
+    flipped[100] ^= 1;
+    for wrong in [Bytes::new(), copy.slice(..100), flipped.into()] {
+        assert!(
+            LostValue::patch_all(&[(&lost[0], wrong)])
+                .unwrap()
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn patches_last_and_serve_peers_while_another_value_stays_lost() {
+    let [(fs, mut node), (peer_fs, peer), (_, model)] =
+        [(); 3].map(|()| with_two_values(0x11, false));
+    rot(&fs, 0x11);
+    rot(&peer_fs, 0x11);
+    assert_eq!(examine(&mut node), 1);
+    // Damage that comes later, in a segment that is already examined.
+    rot(&fs, 0x22);
+    assert_eq!(examine(&mut node), 2);
+    let ids = Vec::from_iter(node.store.lost_values().iter().map(LostValue::id));
+    assert_eq!(fetch(&mut node, &peer).unwrap(), 1);
+
+    fs.crash_losing_all();
+    assert_eq!(salvage(&fs).0.lost.len(), 1);
+    let mut node = reopen(&fs);
+    assert_eq!(examine(&mut node), 1);
+    let copy = |node: &Node, at: usize| node.store.find_copy(&ids[at])?.read();
+    assert_eq!(copy(&node, 0), Err(NoCopy::Damaged));
+    assert_eq!(copy(&node, 1), copy(&model, 1));
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_repair_from_a_peer_loses_nothing() {
+    let (_, model) = with_orphan(false);
+    for step in 0.. {
+        let (fs, mut node) = with_orphan(false);
+        let (path, at) = find(&fs, 0x11);
+        fs.make_unreadable(&path, at as usize..at as usize + 512);
+        assert_eq!(examine(&mut node), 1);
+        fs.stop_at(Some(fs.operations() + step));
+        let is_patched = fetch(&mut node, &model).is_ok();
+        let is_done = is_patched && maintain(&mut node).is_ok();
+        drop(node);
+        for (how, fs) in fs.crashes(6) {
+            let mut node = open(&fs).expect(&how).unwrap();
+            let is_lost = compare_reads(&node, &model);
+            assert!(!(is_patched && is_lost), "{step}: {how}");
+            examine(&mut node);
+            fetch(&mut node, &model).unwrap();
+            examine(&mut node);
+            assert_eq!(node.state(), model.state(), "{step}: {how}");
+            assert!(node.store.check().is_ok() && files(&fs, "patch").is_empty());
+        }
+        if is_done {
+            break;
+        }
     }
 }

@@ -147,6 +147,8 @@ async fn a_damaged_store_ends_the_node_with_its_own_code_and_the_rest_goes_on() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_value_in_the_newest_segment_is_restored_from_the_log() -> Outcome {
     let mut cluster = Cluster::with_default_segments(3)?;
+    // Otherwise a peer supplies the value.
+    cluster.set("test-cluster-version-max", "10");
     cluster.start().await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let mut client = cluster.nodes[leader].client().await?;
@@ -361,7 +363,7 @@ fn numbers(text: &str) -> Vec<usize> {
     digits.filter_map(|digits| digits.parse().ok()).collect()
 }
 
-fn segments(directory: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+pub(crate) fn segments(directory: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {

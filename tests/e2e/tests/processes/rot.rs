@@ -1,5 +1,7 @@
 //! Bits rot in the stores of running members.
 
+mod repairs;
+
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -48,6 +50,13 @@ async fn start_marked(mut cluster: Cluster) -> Result<Cluster> {
         Ok(())
     })
     .await?;
+    Ok(cluster)
+}
+
+/// Returns three members that fetch no values from each other.
+fn below_version_11() -> Result<Cluster> {
+    let mut cluster = Cluster::new(3)?;
+    cluster.set("test-cluster-version-max", "10");
     Ok(cluster)
 }
 
@@ -189,7 +198,7 @@ async fn rot_below_the_page_cache_is_repaired_from_the_cache() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_all_lose_a_value_keep_their_quorum() -> Outcome {
-    let mut cluster = start_marked(Cluster::new(3)?).await?;
+    let mut cluster = start_marked(below_version_11()?).await?;
     for (number, node) in cluster.nodes.iter().enumerate() {
         rot(node, number)?;
     }
@@ -238,7 +247,7 @@ async fn members_that_all_lose_a_value_keep_their_quorum() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_members_that_cannot_apply_an_entry_only_one_exits() -> Outcome {
-    let mut cluster = start_marked(Cluster::new(3)?).await?;
+    let mut cluster = start_marked(below_version_11()?).await?;
     let (leader, _) = cluster.leader(TIMEOUT).await?;
     let (follower, intact) = ((leader + 1) % 3, (leader + 2) % 3);
     rot(&cluster.nodes[leader], 0)?;

@@ -1,7 +1,11 @@
 //! Several members of a healthy cluster lose a value at the same time, and ask the leader whether they may exit.
 //!
+//! No peer supplies the values here, as below cluster version 11. Module `repairs` has the runs in which peers do.
+//!
 //! The members take the steps of the server's `handle/damage.rs`, and the product decides and replicates each
 //! permission. Only one bit flips in each store, so no member may fail, not even at the start after a power failure.
+
+mod repairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -65,6 +69,9 @@ impl Cluster<'_> {
             return Ok(());
         }
         self.exits.needs_values = true;
+        if self.running().len() == 3 && self.rng.u8(0..6) == 0 {
+            return self.run_with_repairs();
+        }
         for _ in 0..self.rng.usize(0..=self.members.len() / 2) {
             let at = self.rng.usize(0..self.members.len());
             self.crash(at);
@@ -123,16 +130,19 @@ impl Cluster<'_> {
         self.run_until(WAIT_MAX, |it| {
             it.members[at].process.as_deref().is_some_and(is_idle)
         })?;
-        let state = &mut self.members[at].process().node.state;
-        if let Some(sync_point) = state.next_sync().map_err(disk_violation)? {
-            state
-                .store
-                .on_synced(sync_point.run().map_err(disk_violation)?);
-        }
+        self.sync_store(at)?;
         let key = Key::random(&mut self.rng);
         if let Some(write) = self.histories.value(self.members[at].volume.committed, key) {
             let bytes = value_of(write)[LITERAL_BYTES].to_vec();
             self.flip_bits(at, 1, Some((bytes, Occurrence::RotInCurrentValue)));
+        }
+        Ok(())
+    }
+
+    fn sync_store(&mut self, at: usize) -> Checked {
+        let state = &mut self.members[at].process().node.state;
+        if let Some(sync_point) = state.next_sync().map_err(disk_violation)? {
+            (state.store).on_synced(sync_point.run().map_err(disk_violation)?);
         }
         Ok(())
     }

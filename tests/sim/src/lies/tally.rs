@@ -76,6 +76,8 @@ occurrences! {
     StayForOther: "exits that were refused because another member had the permission",
     StayForQuorum: "exits that were refused because the vote was needed",
     Repair: "stores whose damage was rewritten away",
+    RepairFromPeers: "clusters that repaired 100 damaged values on each member",
+    StallEnded: "stalled members that got values from a peer",
 }
 
 /// How often each kind of fault and outcome has occurred.

@@ -24,6 +24,7 @@ impl World<'_> {
         };
         let load = self.rng.u64(0..10_000);
         self.step(id, Input::ClientLoad(load));
+        self.step(id, Input::ValuesRepaired(load as u32 % 2));
         if self.rng.bool() {
             return self.change_timers(id);
         }

@@ -3,6 +3,7 @@
 use raftery_config::VERSION;
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Availability;
+use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 
@@ -13,10 +14,11 @@ use crate::{process, quarantine};
 
 /// Answers even if no majority confirms the leader.
 pub(super) async fn describe(
-    handle: &Handle,
+    client: &Client,
     tls: &NodeTls,
     recorder: &Recorder,
 ) -> Result<pb::MemberResponse, RequestError> {
+    let handle = client.handle();
     let confirmed =
         tokio::time::timeout(handle.health_read_timeout(), handle.linearizable_barrier());
     let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
@@ -108,6 +110,7 @@ pub(super) async fn describe(
         skips_peer_names: (handle.config().tls.peer.as_ref())
             .is_some_and(|port| port.requires_client_certificate && !port.verifies_client_address),
         notices: handle.notices(),
+        lost_keys: client.lost_keys(),
         name: handle.config().name.clone(),
         advertised_peer_urls: handle.config().initial_advertise_peer_urls.clone(),
         data_dir: (std::path::absolute(&handle.config().data_dir).ok())

@@ -16,6 +16,7 @@ use crate::error::RequestError;
 use crate::handle::Header;
 use crate::limits::answers::ReservedMemory;
 use crate::limits::caller::Caller;
+use crate::repair_wait::RepairWait;
 use crate::running::RunningMember;
 
 /// The size of a chunk. Its last value may exceed it.
@@ -50,19 +51,34 @@ impl Client {
         serializable: bool,
     ) -> Result<(RangeStream, Option<ReservedMemory>), RequestError> {
         let running = self.prepare_read(serializable).await?;
+        let mut wait = RepairWait::default();
+        loop {
+            let error = match self.begin_stream(running, &op).await {
+                Ok(begun) => return Ok(begun),
+                Err(error) => error,
+            };
+            wait.for_value(&running.shared, error).await?;
+        }
+    }
+
+    async fn begin_stream(
+        &self,
+        running: &Arc<RunningMember>,
+        op: &RangeOp,
+    ) -> Result<(RangeStream, Option<ReservedMemory>), RequestError> {
         let (caller, memory) = (Caller::current(), &running.answers.memory);
         let mut reserved = None;
         loop {
             let (read, first) = {
                 let state = running.read_state().await;
                 check(&state, &self.login, Need::Read(&op.range))?;
-                let mut read = state.store.begin_chunks(&op)?;
+                let mut read = state.store.begin_chunks(op)?;
                 let cold = read.begin_step(&state.store, FIRST_STEP_VISITS, CHUNK_BYTES)?;
                 if cold.is_empty() {
                     let first = read.finish_step(cold, CHUNK_BYTES)?;
                     (read, first)
                 } else {
-                    (state.store.begin_chunks(&op)?, None)
+                    (state.store.begin_chunks(op)?, None)
                 }
             };
             let is_small = |chunk: &RangeChunk| {
@@ -81,7 +97,7 @@ impl Client {
                 running: Arc::clone(running),
                 caller,
                 client: self.for_stream(),
-                range: op.range,
+                range: op.range.clone(),
                 first,
                 read: Arc::new(Mutex::new(read)),
                 reading: None,
@@ -115,17 +131,14 @@ impl RangeStream {
     fn begin_chunk(&self) -> AbortOnDropHandle<Result<RangeChunk, RequestError>> {
         let (running, read) = (Arc::clone(&self.running), Arc::clone(&self.read));
         AbortOnDropHandle::new(tokio::spawn(self.caller.scope(async move {
-            let chunk = run_blocking(&running, move |running, reservation| {
-                let mut read = read.lock().expect("no holder of the lock panics");
-                // The stream's memory covers the chunk.
-                run_in_steps(reservation, |reservation| {
-                    let cold =
-                        read.begin_step(&running.lock_state().store, STEP_VISITS, CHUNK_BYTES)?;
-                    reservation.turn.take_if(|_| !cold.is_empty());
-                    Ok(read.finish_step(cold, CHUNK_BYTES)?)
-                })
-            });
-            Ok(chunk.await?.0)
+            let mut wait = RepairWait::default();
+            loop {
+                let error = match read_chunk(&running, Arc::clone(&read)).await {
+                    Ok(chunk) => return Ok(chunk),
+                    Err(error) => error,
+                };
+                wait.for_value(&running.shared, error).await?;
+            }
         })))
     }
 
@@ -134,4 +147,24 @@ impl RangeStream {
     pub fn header(&self) -> Header {
         self.running.header()
     }
+}
+
+/// Reads the next chunk. After a failure, `position` is unchanged.
+async fn read_chunk(
+    running: &Arc<RunningMember>,
+    position: Arc<Mutex<ChunkedRange>>,
+) -> Result<RangeChunk, RequestError> {
+    let chunk = run_blocking(running, move |running, reservation| {
+        let mut position = position.lock().expect("no holder of the lock panics");
+        let mut read = position.clone();
+        // The stream's memory covers the chunk.
+        let chunk = run_in_steps(reservation, |reservation| {
+            let cold = read.begin_step(&running.lock_state().store, STEP_VISITS, CHUNK_BYTES)?;
+            reservation.turn.take_if(|_| !cold.is_empty());
+            Ok(read.finish_step(cold, CHUNK_BYTES)?)
+        })?;
+        *position = read;
+        Ok(chunk)
+    });
+    Ok(chunk.await?.0)
 }

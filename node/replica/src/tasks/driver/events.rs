@@ -2,6 +2,7 @@
 
 use raftery_driver::{Refusal, Response, SpaceUser};
 use raftery_raft::StepError;
+use raftery_state::log_id;
 use raftery_wal::WalEvent;
 use tracing::{debug, error, info, warn};
 
@@ -11,6 +12,7 @@ use crate::clock;
 use crate::data::reserve::ReserveEvent;
 use crate::error::RequestError;
 use crate::requests::{ClientRequest, DriverInput, Reply};
+use crate::tasks::apply::ApplyWork;
 use crate::tasks::maintenance::MaintenanceEvent;
 use crate::transport::{PeerEvent, SnapshotEvent};
 
@@ -56,8 +58,26 @@ impl DriverTask {
             }
             Input::Snapshot(SnapshotEvent::Received { message, received }) => {
                 let input = DriverInput::of_snapshot(message, received.state.meta());
-                self.received = Some(received);
-                input
+                let last = log_id(received.state.at());
+                let marks = match &input {
+                    DriverInput::Snapshot(_, marks) => Some(marks.clone()),
+                    _ => None,
+                };
+                self.step(input);
+                if !self.driver.raft().is_installing()
+                    && marks.is_some_and(|it| self.driver.has_committed(last, &it))
+                    && self.outputs.shared.store.is_stalled()
+                {
+                    // An error means that the apply task has failed. The process exits then.
+                    let _ = self.outputs.apply.send(ApplyWork::SkipTo(received));
+                } else {
+                    self.received = Some(received);
+                }
+                return None;
+            }
+            Input::PeerStalled(id) => {
+                self.driver.send_snapshot_to_stalled(id);
+                return None;
             }
             Input::Snapshot(SnapshotEvent::Sent { to, last }) => {
                 DriverInput::SnapshotSent(to, last)

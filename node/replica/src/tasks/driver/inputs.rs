@@ -34,6 +34,8 @@ pub(crate) enum Input {
     OldEntriesRead(OldEntriesRead),
     /// The memory limit has changed; see [`raftery_driver::Driver::limit_memory`].
     LimitMemory(usize),
+    /// This member cannot apply its next entry, and asks for a snapshot.
+    PeerStalled(MemberId),
     /// Transfer leadership.
     Transfer {
         /// The member that is to become leader.

@@ -29,14 +29,14 @@ const PASSWORD: &str = "secret";
 async fn by_default_only_versions_above_ten_are_held() -> Outcome {
     let mut cluster = start_old(1).await?;
     let upgraded = Timestamp::now();
-    restart_all(&mut cluster, |node| node.set(SUPPORTED, "11"))?;
-    wait_for_trial(&cluster, 10, Some(11)).await?;
+    restart_all(&mut cluster, |node| node.unset(SUPPORTED))?;
+    wait_for_trial(&cluster, 10, Some(HIGHEST)).await?;
     let node = &cluster.nodes[0];
     wait_for_trial_seconds(node, 1).await?;
 
     let version = status_json(node, "").await?;
     let end = Timestamp::deserialize(&version["trial"]["endsAt"])?;
-    let trial = json!({ "next": 11, "endsAt": end });
+    let trial = json!({ "next": HIGHEST, "endsAt": end });
     let expected = json!({ "current": 10, "oldestRelease": "0.11.0", "trial": trial });
     assert_eq!(version, expected);
     // The end is rounded, and is computed from an answer that is already a moment old.
