@@ -14,6 +14,7 @@ mod symptoms;
 mod versions;
 mod vitals;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 

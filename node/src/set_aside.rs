@@ -27,7 +27,7 @@ use crate::marker::{RECORD_FILE, RETIRED_DIR};
 
 const UNFINISHED_DIR: &str = "set-aside.new";
 /// The files of one member, besides its log. Certificates and the reserved space serve the next member too.
-const OWN_NAMES: [&str; 14] = [
+const OWN_NAMES: [&str; 15] = [
     "store",
     RETIRED_DIR,
     RECORD_FILE,
