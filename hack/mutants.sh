@@ -15,7 +15,7 @@ cd "$ROOT"
 copy=$CHECKOUT_CACHE/defects/tree
 crates=(backup/catalog node/behaviour node/driver node/raft node/state node/store node/wal node/watch operator/plan)
 # There is a patch for each crate, and one for the files of several crates that protect against disks that lie.
-lies=(node/driver/src/{divergence,driver/history,inquiry,readmission}.rs node/{state/src/leaderships,store/src/record,wal/src/reader}.rs)
+lies=(node/driver/src/{divergence,driver/history,driver/restores,inquiry,readmission,survey}.rs node/{state/src/leaderships,store/src/record,wal/src/reader}.rs)
 parts=("${crates[@]}" node/lies)
 
 # Compares the files of one patch with their originals. The first argument is one of the parts.

@@ -244,6 +244,8 @@ defects! { node {
     NoFloor,
     /// A restarted member ignores what peers remember of its log.
     NoWitness,
+    /// A member ignores that its volume is a copy.
+    CopiesVoteAtOnce,
     /// A rolled-back member votes again although some voters haven't reported.
     ReadmitWithoutAllReports,
     /// It then votes for candidates that lack the reported entries.
