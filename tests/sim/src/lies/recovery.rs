@@ -9,7 +9,7 @@ use raftery_state::Leadership;
 use super::history::History;
 use super::member::Process;
 use super::properties::require;
-use super::{Checked, Cluster, id, number};
+use super::{Checked, Cluster, Occurrence, id, number};
 
 const WAITS_END: &str = "every wait ends";
 const VOTES_RETURN: &str = "every member that is not quarantined votes again";
