@@ -225,11 +225,11 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
             "RafteryNoLeader", ["The quorum is lost", "Restored members (m1, m3) vote again", "start m2 with `--force-new-cluster"]),
         (Members(|it| on_m2(it, |it| it.lost_values = 2)), "RafteryStoreDamaged", ["Damaged store on m2", "values: 2", WATCH]),
         (Members(|it| (it.has_quorum, it.is_waiting_copy, it.awaited_members) = (false, it.id == 1, vec![3])),
-            "RafteryNoLeader", ["A copied volume waits", "until m3 can be reached", "`raftery accept-loss --endpoint m1,m2,m3`"]),
+            "RafteryNoLeader", ["A copied volume waits", "until m3 can be reached", "`raftery accept-loss --endpoint 'm1,m2,m3'`"]),
         (Members(|it| (it.has_quorum, it.missing_writes) = (false, Some(MissingWrites { holder: 2, index: 43, is_overwritten: false }))),
             "RafteryWritesMissing", ["writes are missing", "m1 can prove that m2 had stored the committed log entry 43", "--force-new-cluster"]),
         (Members(|it| on_m2(it, |it| it.missing_writes = Some(MissingWrites { holder: 3, index: 43, is_overwritten: true }))),
-            "RafteryWritesMissing", ["writes were lost", "m2 can prove that m3 had", "`raftery accept-loss --endpoint m1,m2,m3`"]),
+            "RafteryWritesMissing", ["writes were lost", "m2 can prove that m3 had", "`raftery accept-loss --endpoint 'm1,m2,m3'`"]),
         (Members(|it| it.is_rolled_back = it.id == 2), "RafteryMemberCannotVote", ["m2: rolled back", "older copy", "all other voters"]),
         (Members(|it| {
             it.alarms = vec!["CORRUPT".to_owned()];

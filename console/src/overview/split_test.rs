@@ -114,7 +114,7 @@ fn both_leaders_and_both_sides_are_named_also_for_old_members() {
             "m1 leads in term",
             "m2 leads in term 3",
             "stop m1.",
-            "stop m2 and m3.",
+            "stop m2, m3.",
         ] {
             assert!(text.contains(part), "no {part:?} in {text}");
         }

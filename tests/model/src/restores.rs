@@ -3,7 +3,7 @@
 //!
 //! The cluster has committed a short history, each entry on some quorum of the voters before it. Then each member keeps
 //! running, is restarted, stays down, or starts with any earlier log, as a recognisable copy or not. The model visits every
-//! such combination twice: before any handshake, and after all of them. It leaves the orders in between to the simulator,
+//! such combination after only a candidate's handshakes, and after all of them. It leaves other orders to the simulator,
 //! and forgotten votes to the model [`readmission`](crate::readmission).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,13 +150,17 @@ impl RestoresModel<'_> {
             let log = members[leader].log;
             (self.voters[log].iter()).any(|at| counts(*at) && members[*at].log > log)
         };
-        let minds = self.conclude(members, true);
+        let minds = self.conclude(members, None);
         let leaders = self.possible_leaders(members, &minds, &|_| true);
         let mut violated = Vec::new();
         if !has(Fate::RestoredInPlace) {
-            let early = self.possible_leaders(members, &self.conclude(members, false), &|_| true);
-            let mut all = leaders.iter().chain(&early);
-            let loses = all.any(|at| lacks_entry_of_voter(*at, &|_| true));
+            let wins_early = |at: usize| {
+                let minds = self.conclude(members, Some(at));
+                (self.possible_leaders(members, &minds, &|_| true)).contains(&at)
+            };
+            let loses = running().any(|at| {
+                lacks_entry_of_voter(at, &|_| true) && (leaders.contains(&at) || wins_early(at))
+            });
             violated.extend(loses.then_some(Property::CopiesLoseNothing));
         }
         for &leader in &leaders {
@@ -214,9 +218,9 @@ impl RestoresModel<'_> {
         (0..members.len()).filter(wins).collect()
     }
 
-    fn conclude(&self, members: &[Member], has_handshakes: bool) -> Vec<Mind> {
-        let mut minds =
-            Vec::from_iter((0..members.len()).map(|at| self.listen(members, at, has_handshakes)));
+    /// With `only`, no handshakes but those of that member have happened yet.
+    fn conclude(&self, members: &[Member], only: Option<usize>) -> Vec<Mind> {
+        let mut minds = Vec::from_iter((0..members.len()).map(|at| self.listen(members, at, only)));
         let mut term = Term(2);
         for _ in 0..ROUNDS {
             let report = |at| self.report(members[at], &minds[at], term);
@@ -252,7 +256,7 @@ impl RestoresModel<'_> {
     }
 
     /// Returns what a member knows before the first round.
-    fn listen(&self, members: &[Member], at: usize, has_handshakes: bool) -> Mind {
+    fn listen(&self, members: &[Member], at: usize, only: Option<usize>) -> Mind {
         let own = members[at];
         let mut mind = Mind {
             asked: self.voters[own.log].iter().copied().collect(),
@@ -263,7 +267,9 @@ impl RestoresModel<'_> {
             if own.fate == Fate::KeptRunning && is_known {
                 mind.known_commit = mind.known_commit.max(members[other].had);
             }
-            if !has_handshakes || !self.are_in_contact(members, other, at) {
+            if only.is_some_and(|it| it != at && it != other)
+                || !self.are_in_contact(members, other, at)
+            {
                 continue;
             }
             if is_known && !self.is_removed(at, members[other].log) {

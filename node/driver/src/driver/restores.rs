@@ -34,7 +34,7 @@ pub(super) struct Restores {
     started_at: Instant,
     /// The end of the log at the start. `None` if it was cut because of damage.
     started_with: Option<LogId>,
-    /// The peers whose committed entries contradicted this member's when they last answered a handshake.
+    /// The peers whose committed entries contradicted this member's in their last answer.
     strangers: BTreeSet<MemberId>,
     witnesses: BTreeSet<MemberId>,
     inquiry: Option<Inquiry>,
@@ -139,10 +139,14 @@ impl<C: Clients> Driver<C> {
     /// Called when a peer has answered a ping with its [`Driver::held`]; `None` if it is quarantined.
     pub(super) fn on_peer_holds(&mut self, peer: MemberId, held: Option<Stamp>) {
         self.work.marks.update(&self.raft);
+        if held.is_some_and(|it| self.work.marks.contradicts(&self.raft, &it)) {
+            self.restores.strangers.insert(peer);
+            return;
+        }
+        self.restores.strangers.remove(&peer);
         match held {
             // Its quarantine reports the entries that only it has, as will that of a peer with another history.
             None => self.restores.commits.forget(peer),
-            Some(stamp) if self.work.marks.contradicts(&self.raft, &stamp) => {}
             Some(stamp) => _ = self.restores.commits.insert(peer, stamp),
         }
     }
@@ -223,14 +227,22 @@ impl<C: Clients> Driver<C> {
     /// Called with the peers' answers to [`VolumeStatus::question`]. The host must have asked for them after the previous
     /// call.
     pub fn on_log_reports(&mut self, now: Instant, mut reports: BTreeMap<MemberId, LogReport>) {
-        let (own, count) = (self.report_log(now, Term(0)), reports.len());
+        let own = self.report_log(now, Term(0));
         if own.is_quarantined {
             return;
         }
         let marks = &self.work.marks;
-        reports.retain(|_, it| it.is_quarantined || !marks.contradicts(&self.raft, &it.committed));
+        let is_foreign = |_: &_, it: &mut LogReport| {
+            !it.is_quarantined && marks.contradicts(&self.raft, &it.committed)
+        };
+        let foreign = Vec::from_iter(reports.extract_if(.., is_foreign));
         // Between two histories, a leader quarantines one side, or a person decides.
-        let is_disputed = reports.len() < count;
+        let is_disputed = !foreign.is_empty();
+        let mut leaders = (foreign.iter()).filter(|(_, it)| it.is_leader && it.term >= own.term);
+        if let Some((leader, report)) = leaders.next().filter(|_| self.is_blocked(now)) {
+            // That leader has forgotten this member, or its heartbeats would have had the same effect.
+            return self.quarantine_beside(now, *leader, report.committed);
+        }
         let survey = Survey::new(
             (self.work.me, own),
             &self.raft.membership().learners,
@@ -323,23 +335,27 @@ impl<C: Clients> Driver<C> {
         let me = self.work.me;
         let own = self.restores.commits.lost().find(|(id, _)| *id == me);
         if let Some((_, forgotten)) = own.filter(|_| self.trust.divergence.is_none()) {
-            let divergence = Divergence {
-                leader: me,
-                own: self.raft.commit_id(),
-                theirs: forgotten.at,
-            };
-            self.quarantine(now, divergence);
-            self.work.effects.push(Effect::Quarantine(divergence));
+            self.quarantine_beside(now, me, forgotten);
         }
     }
 
+    fn quarantine_beside(&mut self, now: Instant, leader: MemberId, theirs: Stamp) {
+        let divergence = Divergence {
+            leader,
+            own: self.raft.commit_id(),
+            theirs: theirs.at,
+        };
+        self.quarantine(now, divergence);
+        self.work.effects.push(Effect::Quarantine(divergence));
+    }
+
     fn describe_volume(&mut self, now: Instant) -> VolumeStatus {
-        let leaderless_since = self.restores.leaderless_since;
-        let is_blocked = leaderless_since.is_some_and(|it| self.has_waited_since(now, it));
+        let is_blocked = self.is_blocked(now);
         let lacked = (self.restores.commits.highest())
             .filter(|(_, stamp)| is_blocked && stamp.at > self.raft.last_id());
         let is_restored = self.work.is_rolled_back || self.restores.is_copy();
-        let question = (is_restored || lacked.is_some()).then(|| self.question());
+        let is_left_out = is_blocked && !self.restores.strangers.is_empty();
+        let question = (is_restored || is_left_out || lacked.is_some()).then(|| self.question());
         let restores = &mut self.restores;
         restores.survey.take_if(|_| question.is_none());
         let blocked = (restores.survey.as_ref()).filter(|it| is_blocked && it.has_quorum());
@@ -383,6 +399,11 @@ impl<C: Clients> Driver<C> {
         let own = self.work.marks.committed();
         let known = self.restores.commits.highest().map(|(_, stamp)| stamp);
         known.filter(|it| it.at > own.at).unwrap_or(own)
+    }
+
+    /// Returns true if the member has known no leader for longer than an election takes.
+    fn is_blocked(&self, now: Instant) -> bool {
+        (self.restores.leaderless_since).is_some_and(|it| self.has_waited_since(now, it))
     }
 
     fn has_waited_since(&self, now: Instant, since: Instant) -> bool {

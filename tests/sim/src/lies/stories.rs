@@ -66,7 +66,12 @@ impl Cluster<'_> {
                 self.run_for(15_000, 15_001)?;
             }
         }
-        let written = self.histories.last_acknowledged(self.promises.replaced[0]);
+        let newest = match story {
+            // No volume has what the two have written without the third.
+            Story::CopiesBeforeIntactMember => self.held_by(2),
+            _ => self.promises.replaced[0],
+        };
+        let written = self.histories.last_acknowledged(newest);
         let serves = self.recover()?;
         let is_kept = (self.histories).contains(self.promises.newest_response.1, written);
         // Two members that were rolled back in place may win the race against the third one's handshake.

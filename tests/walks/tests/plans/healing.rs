@@ -257,7 +257,14 @@ fn one_lying_node_gets_no_disk_deleted() {
             own.members
                 .retain(|member| !own.removed.contains(&member.id));
         });
-        assert_eq!((plan.step, plan.workload.unwrap().replicas), (None, 3));
+        // A second leader with a majority of its own looks like a split, in which the operator changes nothing.
+        let replicas = (liar != 2 || victims.len() == 1).then_some(3);
+        let workload = plan.workload.map(|it| it.replicas);
+        assert_eq!(
+            (plan.step, workload),
+            (None, replicas),
+            "{liar} {victims:?}"
+        );
     }
 }
 
