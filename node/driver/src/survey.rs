@@ -150,8 +150,13 @@ impl Survey {
         voters.filter(|(_, it)| !it.is_quarantined)
     }
 
+    /// Returns the highest entry that a member knows to be committed, and that member.
+    pub(crate) fn highest_commit(&self) -> Option<(MemberId, Stamp)> {
+        let trusted = self.reports.iter().filter(|(_, it)| !it.is_quarantined);
+        (trusted.map(|(id, it)| (*id, it.committed))).max_by_key(|(_, stamp)| stamp.at)
+    }
+
     fn committed(&self) -> LogId {
-        let committed = self.trusted().map(|it| it.committed.at);
-        committed.max().unwrap_or_default()
+        self.highest_commit().unwrap_or_default().1.at
     }
 }

@@ -187,9 +187,10 @@ impl<C: Clients> Driver<C> {
                 // Other entries may differ, too.
                 return self.fits_history(now, message, proof, is_candidate);
             }
-            // A quarantine is for good, so only a known member may cause it.
+            // A quarantine is for good, so only a known member may cause it, or one that a witness has named.
             Comparison::Diverged(theirs)
-                if is_from_own_leader && self.raft.membership().contains(from) =>
+                if is_from_own_leader
+                    && (self.raft.membership().contains(from) || self.restores.asks(from)) =>
             {
                 let divergence = Divergence {
                     leader: from,

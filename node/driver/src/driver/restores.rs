@@ -45,6 +45,8 @@ pub(super) struct Restores {
     readmission: Readmission,
     /// The last round, while this member asks.
     survey: Option<Survey>,
+    /// The highest commit of the round before it, and who reported that. A round says nothing about later commits.
+    earlier_commit: Option<(MemberId, Stamp)>,
     ended: Term,
     leaderless_since: Option<Instant>,
     // The values that were last passed on.
@@ -77,6 +79,10 @@ impl Restores {
     /// only a leader's messages show which of the two must be quarantined, so the leader must keep its votes.
     pub(super) fn heeds(&self, peer: MemberId) -> bool {
         !self.strangers.contains(&peer)
+    }
+
+    pub(super) fn asks(&self, peer: MemberId) -> bool {
+        (self.status.question.iter()).any(|it| it.members.contains(&peer))
     }
 
     pub(super) fn on_connected(&mut self, peer: MemberId) {
@@ -238,7 +244,10 @@ impl<C: Clients> Driver<C> {
         let foreign = Vec::from_iter(reports.extract_if(.., is_foreign));
         // Between two histories, a leader quarantines one side, or a person decides.
         let is_disputed = !foreign.is_empty();
-        let mut leaders = (foreign.iter()).filter(|(_, it)| it.is_leader && it.term >= own.term);
+        let is_outvoted =
+            !(self.raft.membership()).has_quorum(|id| foreign.iter().all(|it| it.0 != id));
+        let mut leaders =
+            (foreign.iter()).filter(|(_, it)| it.is_leader && (is_outvoted || it.term >= own.term));
         if let Some((leader, report)) = leaders.next().filter(|_| self.is_blocked(now)) {
             // That leader has forgotten this member, or its heartbeats would have had the same effect.
             return self.quarantine_beside(now, *leader, report.committed);
@@ -263,7 +272,8 @@ impl<C: Clients> Driver<C> {
             }
             self.raft.end_terms(now, self.restores.ended);
         }
-        self.restores.survey = Some(survey);
+        let earlier = self.restores.survey.replace(survey);
+        self.restores.earlier_commit = earlier.as_ref().and_then(Survey::highest_commit);
     }
 
     /// Tells Raft for which candidates it may vote. Returns false while the member waits for its peers.
@@ -359,10 +369,12 @@ impl<C: Clients> Driver<C> {
         let restores = &mut self.restores;
         restores.survey.take_if(|_| question.is_none());
         let blocked = (restores.survey.as_ref()).filter(|it| is_blocked && it.has_quorum());
-        let lacked = lacked.filter(|(_, stamp)| blocked.is_some_and(|it| it.lacks(stamp.at)));
+        let gap = (restores.earlier_commit)
+            .filter(|(_, stamp)| blocked.is_some_and(|it| it.has_gap() && it.lacks(stamp.at)));
+        let lacked = lacked.filter(|_| gap.is_some());
         let is_waiting_copy = restores.volume == Volume::Copy { floor: None }
             && !self.raft.is_rolled_back()
-            && blocked.is_some_and(|it| !it.has_gap());
+            && blocked.is_some_and(|it| !it.has_gap() && !it.absent().is_empty());
         let awaited = (restores.survey.as_ref())
             .filter(|_| self.work.is_rolled_back || is_waiting_copy)
             .map(Survey::absent);
@@ -375,11 +387,14 @@ impl<C: Clients> Driver<C> {
             awaited: awaited.unwrap_or_default(),
             is_current: restores.volume == Volume::Current,
             is_waiting_copy,
-            missing: lacked.or(lost).map(|(holder, stamp)| MissingWrites {
-                holder,
-                entry: stamp.at,
-                is_overwritten: lacked.is_none(),
-            }),
+            missing: lacked
+                .or(gap)
+                .or(lost)
+                .map(|(holder, stamp)| MissingWrites {
+                    holder,
+                    entry: stamp.at,
+                    is_overwritten: gap.is_none(),
+                }),
             evidence: restores.commits.evidence().collect(),
         }
     }

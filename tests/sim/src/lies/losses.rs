@@ -55,7 +55,8 @@ impl Cluster<'_> {
     pub(super) fn on_reached(&mut self, at: usize, peer: usize, theirs: Knowledge) {
         let (histories, volume) = (&self.histories, &self.members[at].volume);
         let is_witness = volume.was_restored && !histories.contains(volume.committed, theirs.seen);
-        let newer = histories.common(theirs.committed, volume.replaced);
+        let newer =
+            histories.last_acknowledged(histories.common(theirs.committed, volume.replaced));
         if !histories.contains(volume.committed, newer) && !self.is_cut(at, peer) {
             let process = self.members[at].process();
             if !process.links[peer].is_wanted {
@@ -121,7 +122,11 @@ impl Cluster<'_> {
     /// Returns true while the member lacks the data of a peer that still runs, and nobody reports that.
     fn is_open_question(&self, at: usize, contact: &Contact) -> bool {
         let peer = self.members[contact.peer].live();
-        peer.is_some_and(|it| it.number == contact.peer_process)
+        // A peer stops calling a member that was removed, and only a proof convinces that one at once.
+        let is_calling = |it: &Process| {
+            contact.is_witness || !it.node.driver.raft().membership().removed.contains(&id(at))
+        };
+        peer.is_some_and(|it| it.number == contact.peer_process && is_calling(it))
             && !(self.histories).contains(self.members[at].volume.committed, contact.newer)
             && !self.is_loss_reported()
             && !self.was_given_up(contact.newer)

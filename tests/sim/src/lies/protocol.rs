@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use raftery_driver::{Input, LogReport, Stamp, VolumeStatus};
+use raftery_driver::{Input, LogReport, Question, Stamp, VolumeStatus};
 use raftery_raft::{DiskRollback, MemberId, Term};
 
 use super::member::{Call, Process};
@@ -27,6 +27,18 @@ pub(super) struct Record {
 }
 
 impl Process {
+    pub(super) fn question(&self) -> Option<&Question> {
+        self.node.driver.volume_status().question.as_ref()
+    }
+
+    /// Returns true if the log has another leader's mark for a term that `other` has applied. Equal terms then prove nothing.
+    pub(super) fn has_rival_of(&self, other: &Self) -> bool {
+        self.marks.iter().any(|mark| {
+            let mut theirs = other.node.state.cluster.leaderships.iter();
+            theirs.any(|it| it.at().term == mark.at().term && it != mark)
+        })
+    }
+
     /// Returns true if the member tells its administrator that acknowledged writes may be missing.
     pub(super) fn reports_loss(&self) -> bool {
         let driver = &self.node.driver;
@@ -116,7 +128,7 @@ impl Cluster<'_> {
 
     fn begin_round(&mut self, at: usize) {
         let process = self.members[at].process();
-        let question = process.node.driver.volume_status().question.clone();
+        let question = process.question().cloned();
         process.is_asking = question.is_some();
         let Some(question) = question else {
             return;

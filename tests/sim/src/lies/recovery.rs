@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use raftery_driver::Input;
 use raftery_raft::{Instant, MemberId, Membership};
-use raftery_state::Leadership;
 
 use super::history::History;
 use super::member::Process;
@@ -51,7 +50,8 @@ impl Cluster<'_> {
             VOTES_RETURN,
             || format!("long after the cluster has recovered, {}", self.describe()),
         )?;
-        Ok(!self.awaits_person())
+        // A removed member that knows no peer may run a cluster of its own. A person must stop it before the next change.
+        Ok(!self.awaits_person() && !self.have_two_histories())
     }
 
     pub(super) fn end_faults(&mut self) -> Checked {
@@ -66,14 +66,13 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Runs the command that copies print while they wait for a member that will not return.
+    /// Runs the command that copies print while they wait for a member that will not return, or has another history.
     fn accept_loss_if_asked(&mut self) -> Checked<bool> {
-        let is_absent = |id: &MemberId| self.members[number(*id)].live().is_none();
         let is_waiting = |at: &usize| {
             let status = self.members[*at]
                 .live()
                 .map(|it| it.node.driver.volume_status());
-            status.is_some_and(|it| it.is_waiting_copy && it.awaited.iter().any(is_absent))
+            status.is_some_and(|it| it.is_waiting_copy) && self.waits_in_vain(*at)
         };
         let waiting = Vec::from_iter(self.running().into_iter().filter(is_waiting));
         for at in &waiting {
@@ -90,6 +89,18 @@ impl Cluster<'_> {
         Ok(!waiting.is_empty())
     }
 
+    /// Returns true if a restored member asks a peer that is gone, or that has another history.
+    fn waits_in_vain(&self, at: usize) -> bool {
+        let member = &self.members[at];
+        let question = member.live().and_then(Process::question);
+        let mut awaited = question.into_iter().flat_map(|it| &it.members);
+        awaited.any(|id| {
+            let other = &self.members[number(*id)];
+            other.live().is_none()
+                || (self.histories).differ(member.volume.committed, other.volume.committed)
+        })
+    }
+
     /// Returns true if the members must recover without a person.
     fn must_recover(&self) -> bool {
         if self.promises.must_stay_whole {
@@ -98,8 +109,12 @@ impl Cluster<'_> {
         if !self.promises.can_compare() || self.awaits_person() {
             return false;
         }
-        let is_excused =
-            self.is_loss_reported() || self.lacks_a_voter() || self.have_two_histories();
+        let is_excused = self.is_loss_reported()
+            || self.have_two_histories()
+            || (self.participants().into_iter()).any(|(at, history, _)| {
+                self.waits_in_vain(at) || !self.all_run(self.histories.membership(history))
+            })
+            || self.newest_membership().voters.is_empty();
         !is_excused || self.can_elect(false) || self.can_elect(true)
     }
 
@@ -134,14 +149,15 @@ impl Cluster<'_> {
     /// Returns true if a member's log contradicts the committed entries of another one.
     fn have_two_histories(&self) -> bool {
         let members = self.participants();
-        members.iter().any(|(_, history, _)| {
+        members.iter().any(|(_, history, holder)| {
             let end = self.histories.end(*history);
             members.iter().any(|(_, other, process)| {
                 let log = process.node.driver.raft();
                 self.histories.differ(*history, *other)
                     || (log.last_id() > end
                         && !self.histories.contains(*other, *history)
-                        && log.term_at(end.index) != Some(end.term))
+                        && (log.term_at(end.index) != Some(end.term)
+                            || process.has_rival_of(holder)))
             })
         })
     }
@@ -198,14 +214,14 @@ impl Cluster<'_> {
             );
             let supporters = voters.iter().filter(|(_, other, voter)| {
                 let log = voter.node.driver.raft();
-                // Equal terms prove nothing if the term has had two leaders.
-                let is_rival = |mark: &Leadership| {
-                    let mut own = candidate.node.state.cluster.leaderships.iter();
-                    own.any(|it| it.at().term == mark.at().term && it != mark)
-                };
                 let agrees = other == history
-                    || (log.term_at(end.index) == Some(end.term)
-                        && !voter.marks.iter().any(is_rival));
+                    || (log.term_at(end.index) == Some(end.term) && !voter.has_rival_of(candidate));
+                // Without a proof of its restore, a copy takes no stranger's word.
+                let heeds = voter.has_lost_vote
+                    || (voter.question()).is_none_or(|it| it.members.contains(&id(*at)))
+                    || std::ptr::eq(*voter, *candidate);
+                let awaits_longer_log = voter.question().is_some()
+                    && (voters.iter()).any(|(_, _, it)| it.node.driver.raft().last_id() > last);
                 let is_drawn_away = voters.iter().any(|(_, rival, _)| {
                     self.histories.differ(*rival, *history)
                         && self.histories.contains(*rival, *other)
@@ -214,6 +230,8 @@ impl Cluster<'_> {
                 self.histories.contains(*history, *other)
                     && ((agrees && !readmits) || log.last_id() <= last)
                     && !is_drawn_away
+                    && heeds
+                    && !awaits_longer_log
             });
             let supporters = Vec::from_iter(supporters.map(|it| it.0));
             supporters.contains(at)
