@@ -38,6 +38,7 @@ spec:
     autoCompactionAtQuota: true
     # An upgrade can be rolled back for three days.
     upgradeDelay: 3d
+  # After a disaster, this same manifest restores the backup.
   backup:
     url: s3://example-backups/production
     env:
@@ -45,9 +46,6 @@ spec:
     # Create both Secrets first, and keep a copy of the key outside Kubernetes. See docs/guides/backup-in-kubernetes.md.
     credentialsSecretRef: {name: production-s3}
     keySecretRef: {name: production-backup-key}
-  bootstrap:
-    # This manifest creates the cluster while the URL is empty, and restores it after a disaster.
-    backup: {ifMissing: StartEmpty}
   inheritedMetadata:
     labels: {team: shop}
   resources:

@@ -56,7 +56,7 @@ deletionGuard:
 # A new RaftCluster takes these for the parts of its spec that it leaves out.
 clusterDefaults:
   backup: {}
-  # With `backup: {ifMissing: StartEmpty}`, a cluster that is created again after a disaster restores its backup.
+  # With `backup: {ifMissing: Fail}`, a new cluster that finds no backup waits instead of starting empty.
   bootstrap: {}
   ledger: {}
   storage: {}

@@ -16,8 +16,8 @@ use raftery_behaviour::MemberId;
 use raftery_client::{Authorized, Connection, Failure, MESSAGE_BYTES_MAX, is_denial, try_each};
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
-use raftery_proto::quotas::ListRequest;
 use raftery_proto::quotas::quotas_client::QuotasClient;
+use raftery_proto::quotas::{ListRequest, Report};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
@@ -178,12 +178,16 @@ impl Members {
                 QuotasClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
             match client.list(request.clone()).await {
                 // A cluster has no rules until all its members support them.
-                Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-                answer => Ok(answer?.into_inner().rules),
+                Err(status) if status.code() == Code::Unimplemented => Ok(Report::default()),
+                answer => Ok(answer?.into_inner()),
             }
         };
-        let rules = self.ask_any(CALL_TIMEOUT, ask).await?;
-        Ok(rules.into_iter().map(Quota::from).collect())
+        let report = self.ask_any(CALL_TIMEOUT, ask).await?;
+        let quota = |usage| Quota {
+            overrides_retention: report.is_compaction_undecided,
+            ..Quota::from(usage)
+        };
+        Ok(report.rules.into_iter().map(quota).collect())
     }
 
     /// Asks each member again and again. One that hangs delays no other.

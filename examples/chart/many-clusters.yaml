@@ -6,8 +6,6 @@ clusterDefaults:
   backup:
     url: s3://example-backups/{installation}/{namespace}/{name}
     serviceAccountName: backup
-  bootstrap:
-    backup: {ifMissing: StartEmpty}
   ledger:
     mongodb:
       uriSecretRef: {name: ledger-mongodb}

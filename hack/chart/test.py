@@ -394,10 +394,10 @@ clusterDefaults:
 
 
 def test_the_example_values_restore_backups_and_share_a_mongodb():
-    values = (HERE / "../../examples/chart/many-clusters.yaml").read_text()
+    values = (HERE / "../../examples/chart/many-clusters.yaml").read_text() + "  bootstrap: {backup: {ifMissing: Fail}}\n"
     for chart in CHART, LAST_REUSED:
         defaults = json.loads(variables(render(values, chart=chart))["RAFTERY_CLUSTER_DEFAULTS"])
-        assert defaults["bootstrap"] == {"backup": {"ifMissing": "StartEmpty"}}
+        assert defaults["bootstrap"] == {"backup": {"ifMissing": "Fail"}}
         assert defaults["ledger"] == {"mongodb": {"uriSecretRef": {"name": "ledger-mongodb"}}, "retention": "30d"}
 
 

@@ -62,7 +62,7 @@ pub(crate) use levers::TAKE_OVER_ANNOTATION;
 pub(crate) use metadata::{Annotations, Labels, Metadata};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
-pub(crate) use options::OptionsSpec;
+pub(crate) use options::{COMPACTION_CHOICE, OptionsSpec};
 pub(crate) use pod_template::{PodSettings, PodTemplate};
 pub(crate) use quotas::QuotasStatus;
 pub(crate) use raftery_status::{
@@ -77,5 +77,5 @@ pub(crate) use status::RaftClusterStatus;
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota, largest_quota};
 pub(crate) use upgrade::UpgradeDelayText;
 pub(crate) use version::{
-    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_10, V0_12, is_at_least, minor,
+    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_10, V0_12, V0_13, is_at_least, minor,
 };

@@ -5,7 +5,8 @@
 //! the pod       none           spec.bootstrap.backup    spec.backup
 //! ```
 //!
-//! A restore in place goes through these stages again, and takes the place of `spec.bootstrap`.
+//! Without `spec.bootstrap`, a new cluster restores its own backup from `spec.backup`. A restore in place goes through
+//! these stages again, and takes the place of `spec.bootstrap`.
 //!
 //! This plan is separate from the plan for the membership, so that neither waits for the other. A
 //! wrong guess about the stage costs no data: only a cluster that has never served takes an import.
@@ -20,7 +21,7 @@ use raftery_plan::restore::Phase;
 
 use crate::api::{
     BackupJob, ClientAccess, DesiredCluster, ImportPhase, RaftClusterStatus, Release, V0_6, V0_7,
-    V0_12, is_at_least,
+    V0_12, V0_13, is_at_least,
 };
 use crate::observe::{ObservedBackup, Snapshot};
 use crate::resources::{
@@ -187,6 +188,7 @@ pub(crate) fn plan(
     let mut order = desired.restore.as_ref().and_then(|it| it.order.clone());
     // The last write needs a process that began after clients were locked out.
     let live_order = order.take_if(|it| is_watched && !it.stores_last_write);
+    let first_image = if job.restores_only_own() { V0_13 } else { V0_7 };
     BackupPlan::Run(Box::new(BackupWorkload {
         secret_versions: secret_versions(&job),
         own: own.map(|job| OwnBackup {
@@ -201,7 +203,7 @@ pub(crate) fn plan(
         endpoint: endpoint_for(desired, members.access),
         has_server_ca: server.is_none_or(|secret| has_key(secret, CA_KEY)),
         member_image: members.release.image.clone(),
-        other_image: (!is_at_least(version, V0_7)).then(|| operator_image.to_owned()),
+        other_image: (!is_at_least(version, first_image)).then(|| operator_image.to_owned()),
         job,
     }))
 }

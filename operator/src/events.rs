@@ -11,7 +11,7 @@ use raftery_status::names::conditions::{
     LEDGER_EXPORTED, NODE_LOST, PEERS_IDENTIFIED, QUORUM_HEALTHY, QUOTAS_APPLIED, READY, STALLED,
     STORAGE_FITS, WRITABLE,
 };
-use raftery_status::names::reasons::{ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE};
+use raftery_status::names::reasons::{NO_BACKUP, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE};
 use serde_json::json;
 use tracing::warn;
 
@@ -82,10 +82,10 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         (STORAGE_FITS, "False"),
         (NODE_LOST, "True"),
     ] {
-        // Every new member waits for its certificates, and every start for a leader.
+        // Every new member waits for its certificates, and every start for a leader. A missing backup is no change.
         let was_stopped = |known: &Condition| known.reason == "Stopped";
         if let Some(condition) = newly(type_, status)
-            && condition.reason != "Issuing"
+            && !matches!(&*condition.reason, "Issuing" | NO_BACKUP)
             && !(condition.reason == "NoLeader"
                 && previous.condition(type_).is_some_and(was_stopped))
         {
@@ -314,7 +314,7 @@ pub(crate) fn of_restore(
     Some(match import.revision {
         ..2 => normal(
             "StartedEmpty",
-            &format!("{url} has no data, so the cluster starts empty"),
+            &format!("no data was restored from {url}, so the cluster starts empty"),
         ),
         revision => normal(
             "Restored",
@@ -400,7 +400,7 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
         );
     }
     own.is_importing().then_some(
-        "the cluster keeps waiting for its import although spec.bootstrap was removed. To start \
+        "the cluster keeps waiting for its import although its source was removed from the spec. To start \
          empty, delete the RaftCluster and its PVCs, and create it again",
     )
 }

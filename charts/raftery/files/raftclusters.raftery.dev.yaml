@@ -177,8 +177,8 @@ spec:
               backup:
                 description: |-
                   If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
-                  or a PVC. Needs version 0.6 or later, and restarts no member. Removing this field keeps the
-                  existing backup.
+                  or a PVC, and a new cluster first restores it. Needs version 0.7 or later, and restarts no
+                  member. Removing this field keeps the existing backup.
                 properties:
                   caSecretRef:
                     description: Secret with the CA of the object storage. The public CAs stay trusted.
@@ -387,10 +387,9 @@ spec:
                         type: object
                     type: object
                   retention:
-                    default: 168h
                     description: |-
                       How far back a point-in-time recovery can go, from 1h to 87600h. The newest verified data is
-                      never deleted.
+                      never deleted. Default: the retention that is stored in the backup, or 168h for a new backup.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -584,7 +583,7 @@ spec:
                 description: |-
                   Where the data of a new cluster comes from. It is read once, when the members have joined for
                   the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
-                  or else the cluster starts empty.
+                  or else the cluster restores its own backup from spec.backup, and starts empty if it has none.
                 properties:
                   backup:
                     description: |-
@@ -1621,8 +1620,8 @@ spec:
                   autoCompactionAtQuota:
                     description: |-
                       Whether the leader also compacts when the quota or the memory limit is nearly reached, even
-                      history that autoCompaction would keep. Default: true with spec.quotas or without
-                      autoCompaction. Members older than 0.11 ignore it.
+                      history that autoCompaction would keep. It must be set if the spec has both autoCompaction
+                      and quotas. Default: true without autoCompaction, and otherwise false. Members older than 0.11 ignore it.
                     type: boolean
                   corruptCheckTime:
                     description: |-
@@ -4007,9 +4006,9 @@ spec:
                 default: []
                 description: |-
                   Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
-                  MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
-                  if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
-                  during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
+                  MembersSpread, CertificatesReady, PeersIdentified, ClientsAuthenticated and
+                  DisasterRecoveryReady; LedgerExported if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
+                  during a restore; RestoreSucceeded with the annotation
                   raftery.dev/restore; ZonesSpread with three or more zones;
                   QuotasApplied and QuotasFit with spec.quotas;
                   MonitoringReady with monitoring; NodeLost while a pod cannot terminate
@@ -4087,7 +4086,7 @@ spec:
                 description: Image of that version.
                 type: string
               import:
-                description: Progress of the import. Only for a cluster that was created with spec.bootstrap.
+                description: Progress of the import. Only for a cluster that was created with spec.bootstrap or spec.backup.
                 properties:
                   doneBytes:
                     default: 0

@@ -46,7 +46,8 @@ pub(crate) struct InPlaceArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Discard the current data even if its last writes cannot be backed up, for example without a
-    /// quorum. Writes that are missing from the backup are then lost permanently.
+    /// quorum or with a quarantined member. Writes that are missing from the backup are then lost
+    /// permanently.
     #[arg(long)]
     pub(crate) discard: bool,
     /// Cancel the restore that is in progress, if the old data still exists.

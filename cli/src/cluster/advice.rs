@@ -2,7 +2,7 @@
 
 use raftery_console::Level;
 use raftery_status::names::conditions::{BACKUP_CURRENT, RECONCILING, STALLED, WRITABLE};
-use raftery_status::names::reasons::TOO_FEW_MEMBERS;
+use raftery_status::names::reasons::{NO_BACKUP, TOO_FEW_MEMBERS};
 
 use super::freshness::Freshness;
 use super::resource::{Condition, RaftCluster};
@@ -19,7 +19,9 @@ pub(super) fn next_action(cluster: &RaftCluster, freshness: &Freshness<'_>) -> S
             format!("Resolve the problem \"{}\".", worst.title)
         }
         (action, None) if action == NOTHING_TO_DO => {
-            let warning = cluster.find_condition(Condition::is_disaster_warning);
+            // A cluster without a backup may be the user's choice, and its condition is shown anyway.
+            let warning =
+                cluster.find_condition(|it| it.is_disaster_warning() && it.reason != NO_BACKUP);
             warning.map_or(action, |it| it.message.clone())
         }
         (action, _) => action,

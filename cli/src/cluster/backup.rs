@@ -87,8 +87,8 @@ pub(super) fn show_restore(cluster: &RaftCluster, backup: &BackupStatus, screen:
             "Check the backup with `raftery backup verify {}`, with its credentials and its key.",
             shell_quote(&backup.url)
         ),
-        "Make sure that the old members are stopped, and that your manifest has \
-         spec.bootstrap.backup for this URL, without a leftover time, revision or history."
+        "Make sure that the old members are stopped, and that your manifest names this URL, \
+         without a leftover time, revision or history in spec.bootstrap.backup."
             .to_owned(),
         format!(
             "{unguard}Run {} and {claims}.",

@@ -9,10 +9,11 @@ pub(super) use raftery_status::MemberStatus as Member;
 use raftery_status::names::annotations::{RECOVER, REPLACE, RESTART, ROTATE_CA, TRANSFER};
 use raftery_status::names::conditions::{
     CERTIFICATES_READY, CLIENTS_AUTHENTICATED, DISASTER_RECOVERY_READY, LEDGER_EXPORTED,
-    QUORUM_HEALTHY, READY, RECONCILING, STALLED,
+    QUORUM_HEALTHY, QUOTAS_APPLIED, READY, RECONCILING, STALLED,
 };
 use raftery_status::names::reasons::{
-    EXPORTED, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, ROTATING_CA, SOME_VOTERS_UNRESPONSIVE,
+    EXPORTED, NEEDS_ATTENTION, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, ROTATING_CA,
+    SOME_VOTERS_UNRESPONSIVE,
 };
 use raftery_status::{
     AlarmStatus, AuthStatus, BackupStatus, ClientAccess, ClusterVersionStatus, Handled,
@@ -394,6 +395,7 @@ impl Condition {
             RECONCILING | STALLED => self.status == "False",
             QUORUM_HEALTHY if self.reason == SOME_VOTERS_UNRESPONSIVE => false,
             LEDGER_EXPORTED if self.reason != EXPORTED => false,
+            QUOTAS_APPLIED if self.reason == NEEDS_ATTENTION => false,
             _ => self.status == "True" && !self.is_ca_rotation(),
         }
     }

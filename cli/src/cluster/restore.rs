@@ -236,7 +236,12 @@ impl Session<'_> {
 
     /// Sets the annotation until the status shows it, since a GitOps tool may revert it first.
     async fn send(&self, order: Order) -> Result<()> {
-        let value = format!("{}{}", self.key, order.suffix());
+        // Without this word, the operator refuses the test restore of a cluster with diverged members.
+        let discard = match order == Order::Prove && self.args.discard {
+            true => Order::Discard.suffix(),
+            false => "",
+        };
+        let value = format!("{}{discard}{}", self.key, order.suffix());
         let received = self.poll(RECEIPT_TIMEOUT, async |cluster| {
             if self.is_received(order, cluster)? {
                 return Ok(true);

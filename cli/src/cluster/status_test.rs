@@ -44,7 +44,7 @@ fn the_warning_of_a_disaster_is_advice_but_no_failure() {
     let mut demo = with_condition(
         "DisasterRecoveryReady",
         "False",
-        "WouldStartEmpty",
+        "WouldMissBackup",
         "Add it.",
     );
     assert_says("status -A", &[&demo], "Next: Add it.");
@@ -52,6 +52,20 @@ fn the_warning_of_a_disaster_is_advice_but_no_failure() {
     assert!(super::supervised::level(&warning) < raftery_console::Level::Warning);
     demo["status"]["members"][1]["shedding"] = json!({});
     assert_says("status", &[&demo], "Next: Check the CPU");
+}
+
+#[test]
+fn a_missing_backup_is_shown_and_asks_for_nothing() {
+    let demo = with_condition("DisasterRecoveryReady", "False", "NoBackup", "Add one.");
+    assert_says("status", &[&demo], "NoBackup: Add one.");
+    assert_says("status", &[&demo], "Nothing to do");
+}
+
+#[test]
+fn quotas_that_shorten_the_retention_ask_for_a_choice() {
+    let message = "Choose with `kubectl edit raftcluster demo`.";
+    let demo = with_condition("QuotasApplied", "True", "NeedsAttention", message);
+    assert_says("status", &[&demo], &format!("Next: {message}"));
 }
 
 #[test]

@@ -17,7 +17,8 @@ use raftery_status::names::conditions::{
     STALLED, STORAGE_FITS, WRITABLE,
 };
 use raftery_status::names::reasons::{
-    MEMORY_NEARLY_FULL, PREFIX_FULL, PREFIX_NEARLY_FULL, SHARED_NODE, SHARED_ZONE, TOO_FEW_MEMBERS,
+    MEMORY_NEARLY_FULL, NO_BACKUP, PREFIX_FULL, PREFIX_NEARLY_FULL, SHARED_NODE, SHARED_ZONE,
+    TOO_FEW_MEMBERS,
 };
 use tokio::net::TcpStream;
 
@@ -129,7 +130,8 @@ impl SupervisedCluster {
         let conditions = cluster.status.conditions.iter();
         // Beside a bad condition, the others mostly repeat its cause.
         let has_bad = conditions.clone().any(|it| level(it) == Level::Bad);
-        let unusual = conditions.filter(|it| !it.is_normal() && it.kind != BACKUP_CURRENT);
+        let unusual = conditions
+            .filter(|it| !it.is_normal() && it.kind != BACKUP_CURRENT && it.reason != NO_BACKUP);
         let unusual = unusual.filter(|it| !has_bad || level(it) == Level::Bad);
         let mut findings = Vec::from_iter(unusual.map(|it| {
             let title = format!("The operator reports {}: {}", it.kind, it.reason);

@@ -78,6 +78,7 @@ async fn a_rule_that_may_be_a_slip_gets_a_warning() -> Result<()> {
     };
     let report = Report {
         is_enabled: true,
+        is_compaction_undecided: false,
         rules: vec![
             usage("a", 2, false),
             usage("empty", 0, false),
@@ -142,6 +143,7 @@ async fn rules_for_more_keys_than_memory_get_a_warning() -> Result<()> {
     for (keys_held, warns) in [(0, false), (3_999, true), (4_000, false)] {
         let report = Report {
             is_enabled: true,
+            is_compaction_undecided: false,
             rules: vec![
                 usage("a", "/a/", 3),
                 usage("nested", "/a/x/", 1),
@@ -210,6 +212,7 @@ async fn a_refused_put_leads_to_the_full_prefix() -> Result<()> {
     };
     let report = Report {
         is_enabled: true,
+        is_compaction_undecided: false,
         rules: vec![usage],
     };
     let list = async move || answer(&[report], Code::Ok);

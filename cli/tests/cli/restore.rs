@@ -180,6 +180,14 @@ async fn a_restore_that_cannot_go_on_says_why() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_test_restore_already_knows_of_a_discard() -> Result<()> {
+    let (output, values) = restore("--discard --yes", &["", "Proven", "Done"]).await?;
+    printed(output)?;
+    assert_eq!(values, ["aa,discard,dry-run", "aa,discard"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_held_restore_is_discarded_or_cancelled() -> Result<()> {
     for (word, phases) in [
         ("discard", &["Held", "Done"]),

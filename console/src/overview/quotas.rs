@@ -29,6 +29,9 @@ pub struct Quota {
     pub fullest: Vec<QuotaFill>,
     /// The number of all prefixes.
     pub count: u64,
+    /// The rule makes the members compact at their quota, although they have a retention and nobody has chosen that.
+    #[serde(skip)]
+    pub overrides_retention: bool,
 }
 
 /// The part of its quota that one prefix uses.
@@ -67,6 +70,7 @@ impl From<RuleUsage> for Quota {
             is_counting: usage.is_counting,
             fullest: usage.prefixes.iter().map(fill).collect(),
             count: usage.prefix_count,
+            overrides_retention: false,
         }
     }
 }
@@ -138,7 +142,21 @@ impl Sightings {
             )
         });
         let full = self.quotas.iter().filter_map(|it| self.prefix_quota(it));
-        full.chain(unknown)
+        full.chain(unknown).chain(self.overridden_retention())
+    }
+
+    fn overridden_retention(&self) -> Option<Finding> {
+        self.quotas.iter().find(|it| it.overrides_retention)?;
+        let setting = match self.invocation.raft_cluster {
+            Some(_) => "spec.options.autoCompactionAtQuota",
+            None => "--auto-compaction-at-quota on all members",
+        };
+        let text = format!(
+            "Because of the quotas by prefix, the members compact when the history nearly fills the cluster's quota. \
+             Set {setting}: true keeps it that way, and false keeps the retention and rejects all writes instead."
+        );
+        let title = "The history can become shorter than the retention";
+        Some(Finding::new(Level::Warning, title, text))
     }
 
     fn prefix_quota(&self, quota: &Quota) -> Option<Finding> {

@@ -312,7 +312,8 @@ options! {
         /// older half of the history when the quota or the memory runs short [default: periodic].
         auto_compaction_mode: CompactionMode = "MODE",
         /// Compact the older half of the history when the quota or the memory runs short, even if the retention
-        /// would keep it [default: true in quota mode and while the cluster has quotas by prefix].
+        /// would keep it. With a retention, quotas by prefix need this flag [default: true in quota mode and while
+        /// the cluster has quotas by prefix].
         auto_compaction_at_quota: bool = SWITCH,
         /// Maximum number of learners in the cluster [default: 1].
         max_learners: usize = "COUNT",

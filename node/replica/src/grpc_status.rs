@@ -142,7 +142,9 @@ fn prefix_full(rule: &str) -> Status {
 
 fn quota_change(error: &QuotaRuleError) -> Status {
     let code = match error {
-        QuotaRuleError::NotEnabled => Code::FailedPrecondition,
+        QuotaRuleError::NotEnabled | QuotaRuleError::CompactionUndecided => {
+            Code::FailedPrecondition
+        }
         QuotaRuleError::NotFound(_) => Code::NotFound,
         QuotaRuleError::InvalidName(_)
         | QuotaRuleError::EmptyPrefix(_)

@@ -48,6 +48,13 @@ pub enum QuotaRuleError {
     /// The cluster version is too low.
     #[error("quotas by prefix need cluster version 9; upgrade all members first")]
     NotEnabled,
+    /// The first rule would let compaction at the quota shorten the retention.
+    #[error(
+        "the members have --auto-compaction-retention, but one prefix can fill the cluster's quota with its history. \
+         Restart them with --auto-compaction-at-quota=true to keep less history in that case, or with \
+         --auto-compaction-at-quota=false to reject all writes, and then set the quota again"
+    )]
+    CompactionUndecided,
     /// The name is not a DNS label. A long name is cut.
     #[error(
         "quota name {0:?} is invalid; use 1 to {NAME_BYTES_MAX} lowercase letters, digits and hyphens, and begin \

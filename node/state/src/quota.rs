@@ -28,7 +28,8 @@ pub struct Quota {
 
 impl Quota {
     /// Applies `--auto-compaction-at-quota`, which works beside any retention. If it is unset, quotas by prefix turn it
-    /// on. They limit only live data, so one tenant's history could fill the store.
+    /// on. They limit only live data, so one tenant's history could fill the store. A member with a retention refuses
+    /// the first rule while the option is unset, but a cluster that has both must keep taking writes.
     #[must_use]
     pub fn beside_retention(self, at_quota: Option<bool>, has_rules: bool) -> Self {
         Self {

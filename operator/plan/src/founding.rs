@@ -179,10 +179,7 @@ fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     let (claim, pod) = (view.spec.claim_name(ordinal), view.spec.pod_name(ordinal));
     let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));
     let outcome = if view.spec.restores_backup {
-        "To restore the backup of spec.bootstrap.backup instead,"
-    } else if view.spec.has_backup {
-        "To restore the backup instead, first add spec.bootstrap.backup: without it, the cluster \
-         starts empty. Then"
+        "To restore the backup instead,"
     } else if view.spec.awaits_import {
         "To import a snapshot instead,"
     } else {

@@ -17,6 +17,20 @@ pub(crate) fn report(view: &ClusterView<'_>) -> Option<Decision> {
     Some(ask_for_decision(view, note, wait.summary))
 }
 
+/// Fails while a restore in place would erase a quarantined member, whose writes no backup has.
+pub(crate) fn check_restore(view: &ClusterView<'_>) -> Result<(), String> {
+    let mut notes = view.present_quarantines().into_iter();
+    let Some(note) = notes.find(|note| view.spec.replace != Some(note.id)) else {
+        return Ok(());
+    };
+    let wait = ask_for_decision(view, &note, view.describe_quarantine(&note));
+    Err(format!(
+        "{}. {} Then repeat the restore. To erase the member's data without a copy, add --discard",
+        wait.summary,
+        wait.advice.unwrap_or_default()
+    ))
+}
+
 /// Keeps the operator from choosing among restored copies, if they have different histories.
 pub(crate) fn wait_before_choosing_a_copy(view: &ClusterView<'_>) -> Option<Decision> {
     let note = view.notes.quarantined.first()?;
@@ -85,6 +99,10 @@ impl ClusterView<'_> {
 
     /// Notes the members that report a quarantine, and forgets those whose data no longer needs protection.
     pub(crate) fn refresh_quarantines(&mut self) {
+        self.notes.quarantined = self.present_quarantines();
+    }
+
+    fn present_quarantines(&self) -> Vec<Quarantine> {
         let reported = self.identities().filter_map(|(ordinal, own)| {
             Some(Quarantine {
                 id: own.member_id,
@@ -101,7 +119,7 @@ impl ClusterView<'_> {
         }
         notes.retain(|note| !self.is_released(note));
         notes.sort_by_key(|note| note.ordinal);
-        self.notes.quarantined = notes;
+        notes
     }
 
     fn is_released(&self, note: &Quarantine) -> bool {

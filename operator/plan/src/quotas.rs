@@ -136,6 +136,8 @@ pub enum Plan {
     OldLeader,
     /// The leader supports quotas, but the cluster version is still too low.
     AwaitVersion,
+    /// The first rules would shorten the retention of a member, and nobody has chosen that.
+    AwaitChoice,
     /// The rules differ from the spec, but the cluster is paused or blocked.
     ReadOnly,
     /// Replace all rules with those of the spec.
@@ -145,12 +147,14 @@ pub enum Plan {
 }
 
 /// Plans the next request. `wanted` is in the order of the names, or `None` if the rules are invalid. `report` is the
-/// leader's, and `main` is the plan for the membership.
+/// leader's, and `main` is the plan for the membership. `is_compaction_undecided` tells that a member has or will get a
+/// retention without a choice about compaction at the quota.
 pub fn plan(
     view: &ClusterView<'_>,
     main: &crate::plan::Plan,
     wanted: Option<&[Rule]>,
     report: Option<&Report>,
+    is_compaction_undecided: bool,
 ) -> Plan {
     let Some(wanted) = wanted else {
         return Plan::Invalid;
@@ -161,6 +165,7 @@ pub fn plan(
         None => Plan::OldLeader,
         Some(report) if !report.is_enabled => Plan::AwaitVersion,
         Some(report) if report.rules.iter().map(|it| &it.rule).eq(wanted) => Plan::Applied,
+        Some(report) if report.rules.is_empty() && is_compaction_undecided => Plan::AwaitChoice,
         Some(_) if main.workload.is_none() => Plan::ReadOnly,
         Some(_) => Plan::Configure,
     }

@@ -31,7 +31,7 @@ pub struct Spec {
     pub paused: bool,
     /// `spec.bootstrap`: the founding ends with a wait for an import.
     pub awaits_import: bool,
-    /// `spec.bootstrap.backup`: the import needs no person. Only the texts of a plan depend on it.
+    /// A new cluster restores `spec.bootstrap.backup` or its own backup, so the import needs no person.
     pub restores_backup: bool,
     /// There is a `spec.backup`. Only the texts of a plan depend on it.
     pub has_backup: bool,

@@ -29,9 +29,9 @@ pub(crate) struct BackupSpec {
     #[serde(default = "default_interval")]
     pub(super) interval: DurationText,
     /// How far back a point-in-time recovery can go, from 1h to 87600h. The newest verified data is
-    /// never deleted.
-    #[serde(default = "default_retention")]
-    pub(super) retention: DurationText,
+    /// never deleted. Default: the retention that is stored in the backup, or 168h for a new backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) retention: Option<DurationText>,
 }
 
 /// The place of a backup, and the settings of the pod that uses it.
@@ -156,10 +156,6 @@ impl BackupSettings {
 
 fn default_interval() -> DurationText {
     "10s".into()
-}
-
-fn default_retention() -> DurationText {
-    "168h".into()
 }
 
 fn default_key() -> String {

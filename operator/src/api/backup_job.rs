@@ -29,13 +29,16 @@ pub(crate) struct BackupJob {
 pub(crate) enum BackupTask {
     Run {
         interval: Duration,
-        retention: Duration,
+        retention: Option<Duration>,
     },
     Restore {
         time: Option<Timestamp>,
         revision: Option<i64>,
         history: Option<String>,
         may_start_empty: bool,
+        /// Without it, the hash is that of older operators.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        is_only_own: bool,
     },
 }
 
@@ -46,7 +49,9 @@ impl BackupJob {
         let parse = || {
             let task = BackupTask::Run {
                 interval: backup.interval.parse_field("spec.backup.interval")?,
-                retention: backup.retention.parse_field("spec.backup.retention")?,
+                retention: (backup.retention.as_ref())
+                    .map(|it| it.parse_field("spec.backup.retention"))
+                    .transpose()?,
             };
             Self::new(spec, task, backup.settings.clone())
         };
@@ -66,8 +71,8 @@ impl BackupJob {
                 })?,
                 revision: restore.revision,
                 history: restore.history.clone(),
-                may_start_empty: restore.if_missing == IfMissing::StartEmpty
-                    && !restore.names_a_state(),
+                may_start_empty: restore.if_missing != IfMissing::Fail && !restore.names_a_state(),
+                is_only_own: restore.is_only_own(),
             };
             let settings = restore.settings.clone().or(defaults.unwrap_or_default());
             Self::new(spec, task, settings)
@@ -83,6 +88,7 @@ impl BackupJob {
             revision: point.revision,
             history: point.history,
             may_start_empty: false,
+            is_only_own: false,
         };
         Ok(Self {
             task,
@@ -100,6 +106,11 @@ impl BackupJob {
 
     pub(crate) fn is_restore(&self) -> bool {
         matches!(self.task, BackupTask::Restore { .. })
+    }
+
+    /// Returns whether this is the restore that a new cluster does without `spec.bootstrap`.
+    pub(crate) fn restores_only_own(&self) -> bool {
+        matches!(self.task, BackupTask::Restore { is_only_own, .. } if is_only_own)
     }
 
     /// Returns the path of a `file://` URL within its volume.
@@ -121,8 +132,8 @@ impl BackupJob {
         mut settings: BackupSettings,
     ) -> Result<Self, InvalidSpec> {
         let field = match task {
-            BackupTask::Run { .. } => "spec.backup",
-            BackupTask::Restore { .. } => "spec.bootstrap.backup",
+            BackupTask::Restore { is_only_own, .. } if !is_only_own => "spec.bootstrap.backup",
+            BackupTask::Run { .. } | BackupTask::Restore { .. } => "spec.backup",
         };
         let url = settings.url.take();
         let url = url.ok_or_else(|| InvalidSpec::new(field, "must have a url"))?;

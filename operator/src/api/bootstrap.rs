@@ -61,9 +61,26 @@ pub(super) enum IfMissing {
     #[default]
     Fail,
     StartEmpty,
+    // Other owners' backups count as missing. No spec can name this policy.
+    #[serde(skip_deserializing)]
+    StartEmptyWithoutOwn,
 }
 
 impl RestoreSpec {
+    /// Returns the restore of a new cluster that has `spec.backup` and no `spec.bootstrap`. It takes
+    /// only this cluster's own backup, and starts empty if there is none.
+    pub(super) fn own_backup() -> Self {
+        Self {
+            if_missing: IfMissing::StartEmptyWithoutOwn,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether this is the restore of [`Self::own_backup`].
+    pub(super) fn is_only_own(&self) -> bool {
+        self.if_missing == IfMissing::StartEmptyWithoutOwn
+    }
+
     /// Returns whether it asks for something else than the newest data.
     pub(crate) fn names_a_state(&self) -> bool {
         self.time.is_some() || self.revision.is_some() || self.history.is_some()

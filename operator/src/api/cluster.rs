@@ -160,12 +160,12 @@ pub(crate) struct RaftClusterSpec {
     pub(crate) ignore_defaults: Option<Vec<DefaultSection>>,
     /// Where the data of a new cluster comes from. It is read once, when the members have joined for
     /// the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
-    /// or else the cluster starts empty.
+    /// or else the cluster restores its own backup from spec.backup, and starts empty if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
     /// If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
-    /// or a PVC. Needs version 0.6 or later, and restarts no member. Removing this field keeps the
-    /// existing backup.
+    /// or a PVC, and a new cluster first restores it. Needs version 0.7 or later, and restarts no
+    /// member. Removing this field keeps the existing backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<BackupSpec>>,
     /// The volume of each member.
@@ -266,6 +266,13 @@ impl RaftClusterSpec {
     /// Returns whether `spec.bootstrap` keeps clients from a new cluster until it has its data.
     pub(super) fn awaits_import(&self) -> bool {
         (self.bootstrap.as_ref()).is_some_and(|it| it.manual.is_some() || it.backup.is_some())
+    }
+
+    /// Lets a new cluster restore its own backup, unless `spec.bootstrap` names another source.
+    pub(super) fn default_to_own_backup(&mut self) {
+        if self.backup.is_some() && !self.awaits_import() {
+            self.bootstrap.get_or_insert_default().backup = Some(RestoreSpec::own_backup());
+        }
     }
 
     /// Returns `spec.bootstrap.backup`.

@@ -3,9 +3,6 @@
 //! A cluster records them in its status and on its PVCs, and the operator merges them with the spec in memory. It never
 //! writes a spec, because GitOps tools would undo the change. A field with a default in the schema, such as
 //! `storage.size`, can therefore have none here.
-//!
-//! `bootstrap` is off unless the platform team sets it. With it, a cluster that is deleted and created again gets its
-//! old data, and its first start depends on the object storage.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use schemars::JsonSchema;

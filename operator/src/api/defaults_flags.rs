@@ -199,14 +199,14 @@ fn check_backup(backup: &BackupSpec) -> Result<()> {
         "{path}.volumeClaimName must be set for a file:// URL, and for no other"
     );
     let hour = Duration::from_hours(1);
-    let [interval, retention] =
-        [&backup.interval, &backup.retention].map(|it| it.parse().unwrap_or_default());
+    let interval = backup.interval.parse().unwrap_or_default();
+    let retention = (backup.retention.as_ref()).map(|it| it.parse().unwrap_or_default());
     ensure!(
         (Duration::from_secs(1)..=hour).contains(&interval),
         "{path}.interval must be between 1s and 1h"
     );
     ensure!(
-        (hour..=hour * 87_600).contains(&retention),
+        retention.is_none_or(|it| (hour..=hour * 87_600).contains(&it)),
         "{path}.retention must be between 1h and 87600h"
     );
     if let Some(metadata) = &settings.pod_metadata {

@@ -7,6 +7,7 @@ use raftery_status::ClientAccess;
 use raftery_status::names::annotations::RESTORE;
 
 use super::auth::UserSpec;
+use super::bootstrap::RestoreSpec;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::defaults::ClusterDefaults;
 use super::disaster::AfterDisaster;
@@ -17,6 +18,7 @@ use super::metadata::Metadata;
 use super::monitoring::MonitoringDefaults;
 use super::pod_template::PodSettings;
 use super::quotas::parse_quotas;
+use super::status::RaftClusterStatus;
 use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
@@ -35,7 +37,7 @@ pub(crate) struct DesiredCluster {
     pub(crate) recorded_defaults: ClusterDefaults,
     /// Those of them that are in `spec`.
     pub(crate) applied_defaults: ClusterDefaults,
-    /// It is `None` at first, and without a backup.
+    /// It is `None` at first, and with an invalid backup.
     pub(crate) after_disaster: Option<AfterDisaster>,
     /// The annotation `raftery.dev/restore`, even if it is malformed.
     pub(crate) restore_annotation: Option<String>,
@@ -95,6 +97,9 @@ impl DesiredCluster {
         let namespace = cluster.namespace().unwrap_or_default();
         let applied_defaults =
             (recorded_defaults.clone()).apply(&mut spec, &namespace, &cluster.name_any())?;
+        if status.is_none_or(RaftClusterStatus::may_restore_own_backup) {
+            spec.default_to_own_backup();
+        }
         let healing = &spec.healing;
         spec.storage.validate()?;
         spec.options.validate(&spec.storage)?;
@@ -219,6 +224,11 @@ impl DesiredCluster {
     /// Returns whether the spec writes or restores a backup.
     pub(crate) fn uses_backup(&self) -> bool {
         self.spec.backup.is_some() || self.spec.restore().is_some()
+    }
+
+    /// Returns whether the cluster restores its own backup without `spec.bootstrap`.
+    pub(crate) fn restores_own_backup(&self) -> bool {
+        self.spec.restore().is_some_and(RestoreSpec::is_only_own)
     }
 
     /// Returns whether the operator works on a restore in place.

@@ -8,7 +8,7 @@ use super::defaults::ClusterDefaults;
 pub(crate) enum AfterDisaster {
     RestoresBackup,
     WaitsForImport,
-    StartsEmpty,
+    NoBackup,
     /// The restore doesn't read the location to which the cluster is backed up now.
     ReadsOtherLocation,
     RestoresOldState,
@@ -16,7 +16,7 @@ pub(crate) enum AfterDisaster {
 
 impl AfterDisaster {
     /// `spec` contains the `applied` defaults. Their record is lost with the volumes, so the new
-    /// cluster takes the installation's `present` ones. Returns `None` without a valid backup.
+    /// cluster takes the installation's `present` ones. Returns `None` if the backup is invalid.
     pub(crate) fn predict(
         spec: &RaftClusterSpec,
         applied: &ClusterDefaults,
@@ -24,11 +24,15 @@ impl AfterDisaster {
         namespace: &str,
         name: &str,
     ) -> Option<Self> {
-        let backup = BackupJob::run(spec)?.ok()?;
+        let Some(backup) = BackupJob::run(spec) else {
+            return Some(Self::NoBackup);
+        };
+        let backup = backup.ok()?;
         let mut new = spec.clone();
         new.backup.take_if(|_| applied.backup.is_some());
         new.bootstrap.take_if(|_| applied.bootstrap.is_some());
         present.clone().apply(&mut new, namespace, name).ok()?;
+        new.default_to_own_backup();
         let sources = BackupJob::restore(&new)
             .into_iter()
             .chain(BackupJob::own_backup(&new));
@@ -36,10 +40,8 @@ impl AfterDisaster {
         Some(match new.restore() {
             Some(restore) if restore.names_a_state() => Self::RestoresOldState,
             Some(_) if finds_backup => Self::RestoresBackup,
-            Some(_) => Self::ReadsOtherLocation,
             None if new.awaits_import() => Self::WaitsForImport,
-            None if new.backup.is_none() => Self::ReadsOtherLocation,
-            None => Self::StartsEmpty,
+            Some(_) | None => Self::ReadsOtherLocation,
         })
     }
 }

@@ -53,6 +53,9 @@ pub(crate) struct OperatorNotes {
     /// Set for a cluster that comes from the release e2a9e84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<takeover::Phase>,
+    /// Set until a new cluster with `spec.backup` and without `spec.bootstrap` serves clients.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) restores_own_backup: bool,
     /// Set while a cluster with a backup stops or is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup_stop: Option<backup_stop::Stop>,

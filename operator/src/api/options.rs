@@ -18,6 +18,11 @@ use super::upgrade::UpgradeDelayText;
 const HEARTBEAT_INTERVAL_DEFAULT: Duration = Duration::from_millis(100);
 const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
+/// What to do about [`OptionsSpec::is_compaction_undecided`].
+pub(crate) const COMPACTION_CHOICE: &str = "with both spec.quotas and spec.options.autoCompaction, set \
+    spec.options.autoCompactionAtQuota to choose what happens when the history fills the cluster's quota: true keeps \
+    less history, and false rejects all writes";
+
 /// Options of the nodes.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
@@ -52,8 +57,8 @@ pub(crate) struct OptionsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction: Option<AutoCompaction>,
     /// Whether the leader also compacts when the quota or the memory limit is nearly reached, even
-    /// history that autoCompaction would keep. Default: true with spec.quotas or without
-    /// autoCompaction. Members older than 0.11 ignore it.
+    /// history that autoCompaction would keep. It must be set if the spec has both autoCompaction
+    /// and quotas. Default: true without autoCompaction, and otherwise false. Members older than 0.11 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction_at_quota: Option<bool>,
     /// Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.
@@ -122,6 +127,11 @@ impl OptionsSpec {
     /// Returns whether the history, and not only the current keys, should fit into the quota.
     pub(crate) fn keeps_history(&self) -> bool {
         self.auto_compaction.is_some() || self.auto_compaction_at_quota == Some(false)
+    }
+
+    /// Returns whether quotas by prefix would shorten a chosen history although nobody has allowed that.
+    pub(crate) fn is_compaction_undecided(&self) -> bool {
+        self.auto_compaction.is_some() && self.auto_compaction_at_quota.is_none()
     }
 
     pub(super) fn validate(&self, storage: &StorageSpec) -> Result<(), InvalidSpec> {

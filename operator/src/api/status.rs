@@ -32,7 +32,7 @@ pub(crate) struct RaftClusterStatus {
     /// alone: after a lost quorum, or as a copy in another namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<String>,
-    /// Progress of the import. Only for a cluster that was created with spec.bootstrap.
+    /// Progress of the import. Only for a cluster that was created with spec.bootstrap or spec.backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<ImportStatus>,
     /// What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
@@ -139,9 +139,9 @@ pub(crate) struct RaftClusterStatus {
     #[schemars(schema_with = "OperatorNotes::schema")]
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
-    /// MembersSpread, CertificatesReady, PeersIdentified and ClientsAuthenticated; LedgerExported
-    /// if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
-    /// during a restore; DisasterRecoveryReady with a backup; RestoreSucceeded with the annotation
+    /// MembersSpread, CertificatesReady, PeersIdentified, ClientsAuthenticated and
+    /// DisasterRecoveryReady; LedgerExported if a MongoDB is configured; UsersReady with spec.auth; BackupCurrent with spec.backup, and
+    /// during a restore; RestoreSucceeded with the annotation
     /// raftery.dev/restore; ZonesSpread with three or more zones;
     /// QuotasApplied and QuotasFit with spec.quotas;
     /// MonitoringReady with monitoring; NodeLost while a pod cannot terminate
@@ -174,6 +174,13 @@ impl RaftClusterStatus {
     pub(crate) fn retired_image(&self) -> Option<&str> {
         let written = self.image.as_deref().filter(|_| self.version.is_none());
         self.operator.retired_image.as_deref().or(written)
+    }
+
+    /// Returns whether the cluster may have no data yet, or has begun to restore its own backup. A
+    /// cluster that turns out to have data keeps it: only one that has never served takes an import.
+    pub(super) fn may_restore_own_backup(&self) -> bool {
+        let is_in_place = (self.operator.planner.restore.iter()).any(|it| it.refounds());
+        (!self.founded || self.operator.restores_own_backup) && !is_in_place
     }
 
     pub(crate) fn condition(&self, type_: &str) -> Option<&Condition> {

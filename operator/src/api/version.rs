@@ -13,6 +13,7 @@ pub(crate) const V0_6: Minor = (0, 6);
 pub(crate) const V0_7: Minor = (0, 7);
 pub(crate) const V0_10: Minor = (0, 10);
 pub(crate) const V0_12: Minor = (0, 12);
+pub(crate) const V0_13: Minor = (0, 13);
 
 pub(crate) fn minor(version: &str) -> Option<Minor> {
     let mut numbers = version.split('.').map(str::parse);

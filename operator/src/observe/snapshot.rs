@@ -158,7 +158,10 @@ impl Snapshot {
         main: &Plan,
     ) -> quotas::Plan {
         let wanted = desired.quotas.as_deref().ok();
-        quotas::plan(view, main, wanted, self.leaders_quotas(view))
+        let running = (self.children.templates.values()).map(|it| &it.inputs.options);
+        let mut options = running.chain([&desired.spec.options]);
+        let is_undecided = options.any(|it| it.is_compaction_undecided());
+        quotas::plan(view, main, wanted, self.leaders_quotas(view), is_undecided)
     }
 
     /// Returns a warning if the prefixes together can fill the cluster.

@@ -7,13 +7,14 @@ use axum::http::Method;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use raftery_plan::ClusterId;
+use raftery_status::CHECKING_FOR_WRITER;
 use raftery_walks::Model;
 use serde_json::{Value, from_value, json};
 
 use super::pass::Pass;
 use super::restore_test::in_phase;
 use super::world_test::{APPS, CORE, DEMO, NETWORKING, POD, SET, World};
-use crate::api::Release;
+use crate::api::{BackupJob, DesiredCluster, Release};
 use crate::observe::{BackupPod, BackupPodState};
 use crate::resources::{BACKUP_URL_ANNOTATION, TEMPLATE_HASH_ANNOTATION};
 use crate::status::is_worth_writing;
@@ -184,6 +185,73 @@ async fn one_deployment_restores_and_then_backs_up() {
     // Members that don't answer change nothing.
     world.reconcile("demo").await;
     assert_eq!(command(&world), expected);
+}
+
+#[tokio::test]
+async fn a_new_cluster_restores_its_own_backup_by_default() {
+    let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
+    // The operator records this before it lets the members wait for the import.
+    (world.edit(DEMO, json!({"status": {"founded": true}}))).await;
+    let check = format!("not yet: {CHECKING_FOR_WRITER} it. Or set --history");
+    run(&mut world, &importing(), Some(json!({"errors": [check]}))).await;
+    assert_condition(&world, "Restoring", "set spec.bootstrap.backup.history");
+    let report = json!({"phase": "Restoring", "errors": ["cannot list it"]});
+    run(&mut world, &importing(), Some(report.clone())).await;
+    let expected = "backup restore s3://b/demo --start-empty --only-own";
+    assert_eq!(command(&world), expected);
+    age_conditions(&world);
+    run(&mut world, &importing(), Some(report)).await;
+    let (reason, message) = world.stalled("demo");
+    assert_eq!(reason, "RestoreFailing");
+    let start_empty = r#"backup restore demo "file://$(mktemp -d)" --start-empty -n default`"#;
+    assert!(message.contains("cannot list it") && message.contains(start_empty));
+
+    let mut model = importing();
+    (0..2).for_each(|_| model.import_half());
+    run(&mut world, &model, None).await;
+    let expected = "backup run s3://b/demo --interval=10s --keep-trying";
+    assert_eq!(command(&world), expected);
+    assert_eq!(world.api.count_events("Restored"), 1);
+}
+
+#[tokio::test]
+async fn no_other_cluster_restores_by_default() {
+    let backup = json!({"spec": {"backup": {"url": URL}}});
+    let mut founded = World::with_demo(&json!({})).await;
+    (founded.edit(DEMO, json!({"status": {"founded": true}}))).await;
+    let manual = World::with_demo(&json!({"bootstrap": {"manual": {}}})).await;
+    for mut world in [founded, manual] {
+        world.edit(DEMO, backup.clone()).await;
+        run(&mut world, &importing(), None).await;
+        assert_eq!(world.api.get(&deployment_path()), None);
+    }
+}
+
+#[tokio::test]
+async fn members_without_the_option_restore_with_the_operators_image() {
+    let mut world = World::with_demo(&json!({"version": "0.12.0", "backup": {"url": URL}})).await;
+    run(&mut world, &importing(), None).await;
+    assert!(command(&world).ends_with("--only-own"));
+    assert_eq!(container(&world)["image"], "node:1");
+    run(&mut world, &Model::founded(3), None).await;
+    assert_eq!(container(&world)["image"], "node:0.12.0");
+}
+
+/// These values are part of the hash whose change restarts the pod.
+#[test]
+fn the_tasks_of_older_operators_keep_their_form() {
+    let backup = json!({"url": URL, "retention": "168h"});
+    let spec = json!({"backup": backup, "bootstrap": {"backup": {}}});
+    let spec = DesiredCluster::example(spec).unwrap().spec;
+    let tasks = [BackupJob::run(&spec), BackupJob::restore(&spec)];
+    let seconds = |secs| json!({"secs": secs, "nanos": 0});
+    assert_eq!(
+        json!(tasks.map(|it| it.unwrap().unwrap().task)),
+        json!([
+            {"Run": {"interval": seconds(10), "retention": seconds(604_800)}},
+            {"Restore": {"time": null, "revision": null, "history": null, "may_start_empty": false}},
+        ])
+    );
 }
 
 #[tokio::test]
@@ -621,12 +689,17 @@ async fn missing_rights_and_taken_names_stop_only_the_backup() {
 #[tokio::test]
 async fn older_members_get_the_operators_image_or_advice() {
     let model = Model::founded(3);
-    let spec = |version| json!({"version": version, "backup": {"url": URL}});
-    let mut world = World::with_demo(&spec("0.5.0")).await;
+    let adding_backup = async |version| {
+        let mut world = World::with_demo(&json!({"version": version})).await;
+        let patch = json!({"spec": {"backup": {"url": URL}}, "status": {"founded": true}});
+        world.edit(DEMO, patch).await;
+        world
+    };
+    let mut world = adding_backup("0.5.0").await;
     run(&mut world, &model, None).await;
     assert_condition(&world, "OldMembers", "spec.version to 0.6.0");
 
-    let mut world = World::with_demo(&spec("0.6.0")).await;
+    let mut world = adding_backup("0.6.0").await;
     run(&mut world, &model, None).await;
     assert_eq!(container(&world)["image"], "node:1");
     world.operator.context.images.node_image = "node:2".to_owned();
@@ -638,8 +711,10 @@ async fn older_members_get_the_operators_image_or_advice() {
     );
 
     let restore = json!({"version": "0.6.0", "bootstrap": {"backup": {"url": URL}}});
-    let world = World::with_demo(&restore).await;
-    assert!(world.stalled("demo").1.contains("spec.version to 0.7.0"));
+    for spec in [restore, json!({"version": "0.6.0", "backup": {"url": URL}})] {
+        let world = World::with_demo(&spec).await;
+        assert!(world.stalled("demo").1.contains("spec.version to 0.7.0"));
+    }
 }
 
 #[tokio::test]

@@ -149,10 +149,12 @@ async fn the_warning_of_a_disaster_follows_the_present_defaults() {
     ]
     .map(|restore| json!({"bootstrap": {"backup": restore}}));
     for (spec, at_creation, present, reason) in [
-        (&none, &plain, &plain, "WouldStartEmpty"),
-        (&own, &none, &none, "WouldStartEmpty"),
-        (&none, &restoring, &plain, "WouldStartEmpty"),
-        (&declined, &restoring, &restoring, "WouldStartEmpty"),
+        (&none, &plain, &plain, "RestoresBackup"),
+        (&own, &none, &none, "RestoresBackup"),
+        (&none, &restoring, &plain, "RestoresBackup"),
+        (&declined, &restoring, &restoring, "RestoresBackup"),
+        (&none, &none, &restoring, "NoBackup"),
+        (&none, &plain, &moved, "WouldMissBackup"),
         (&none, &restoring, &moved, "WouldMissBackup"),
         (&none, &plain, &none, "WouldMissBackup"),
         (&newest, &plain, &none, "WouldMissBackup"),
@@ -173,5 +175,6 @@ async fn the_warning_of_a_disaster_follows_the_present_defaults() {
         assert_eq!(found, reason, "{spec} {at_creation} {present}");
         let warnings = usize::from(reason.starts_with("Would"));
         assert_eq!(world.api.count_events(reason), warnings, "{reason}");
+        assert_eq!(world.stalled("demo").0, "NotStalled");
     }
 }

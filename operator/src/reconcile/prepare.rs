@@ -14,8 +14,8 @@ use super::target::{
 };
 use crate::act::apply;
 use crate::api::{
-    AfterDisaster, BackupJob, DesiredCluster, OperatorNotes, RolloutStatus, V0_5, V0_6, V0_7,
-    is_at_least,
+    AfterDisaster, BackupJob, COMPACTION_CHOICE, DesiredCluster, OperatorNotes, RolloutStatus,
+    V0_5, V0_6, V0_7, is_at_least,
 };
 use crate::error::Error;
 use crate::observe::{LiveBytes, ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
@@ -86,6 +86,8 @@ impl Pass<'_> {
         let view = snapshot.view(&desired, &known);
         let wanted = self.hold_back_access(&view, wanted, running.as_ref());
         notes.users = self.noted_users(&view, &snapshot);
+        notes.restores_own_backup = (notes.restores_own_backup || desired.restores_own_backup())
+            && view.leader.is_none_or(|leader| !leader.identity.open);
         let mongodb_plan =
             Box::pin(self.plan_mongodb(&desired, &view, mongodb.as_ref(), &mut notes)).await;
         snapshot
@@ -95,7 +97,9 @@ impl Pass<'_> {
         if let Some(object) = snapshot.children.blocking.take() {
             snapshot.observed.blocker = Some(object.into());
         }
-        let checked = match self.check_downgrade(&desired, &snapshot, &wanted, running.as_ref()) {
+        let checked = (self.check_downgrade(&desired, &snapshot, &wanted, running.as_ref()))
+            .and_then(|()| self.check_retention(&desired, &snapshot));
+        let checked = match checked {
             Ok(()) => self.validate(&desired, &snapshot, &wanted).await?,
             refused => refused,
         };
@@ -271,6 +275,22 @@ impl Pass<'_> {
         checked.map_err(|error| self.invalid_spec(error))
     }
 
+    /// Refuses a new retention that the quotas by prefix would shorten. One that pods already have stays.
+    fn check_retention(
+        &self,
+        desired: &DesiredCluster,
+        snapshot: &Snapshot,
+    ) -> Result<(), Problem> {
+        let known = &snapshot.children.templates;
+        let is_new = !known.is_empty()
+            && (known.values()).all(|it| !it.inputs.options.is_compaction_undecided());
+        let spec = &desired.spec;
+        if is_new && spec.options.is_compaction_undecided() && !spec.quotas.is_empty() {
+            return Err(self.invalid_spec(COMPACTION_CHOICE));
+        }
+        Ok(())
+    }
+
     /// Checks a template before any pod gets it. One that has a ConfigMap was checked before.
     pub(super) async fn validate(
         &mut self,
@@ -285,7 +305,7 @@ impl Pass<'_> {
         let version = &template.inputs.version;
         let is_new = !self.status.founded && !desired.is_taken_over && !has_members(snapshot);
         for (field, is_set, first @ (major, minor)) in [
-            ("spec.bootstrap.backup", desired.goal.restores_backup, V0_7),
+            ("restoring a backup", desired.goal.restores_backup, V0_7),
             ("spec.bootstrap.manual", desired.goal.awaits_import, V0_5),
             ("spec.auth", desired.spec.auth.is_some(), V0_6),
         ] {

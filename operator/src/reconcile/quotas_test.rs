@@ -123,6 +123,47 @@ async fn rules_wait_for_old_members_and_restart_no_pod() {
 }
 
 #[tokio::test]
+async fn rules_beside_a_retention_ask_for_a_choice() {
+    let no_rules = Report {
+        is_enabled: true,
+        rules: Vec::new(),
+    };
+    for retention in ["24h", "Off"] {
+        let mut spec = spec();
+        spec["options"] = json!({"autoCompaction": retention});
+        let mut world = World::running(&spec).await;
+        for (report, reason) in [
+            (no_rules.clone(), "InvalidSpec"),
+            (report([0, 0]), "NeedsAttention"),
+        ] {
+            with_members(&mut world, Some(report)).await;
+            let found = world.condition("demo", "QuotasApplied");
+            let asks = found.1.contains("autoCompactionAtQuota");
+            assert!(found.0 == reason && asks, "{found:?}");
+            assert_eq!(world.stalled("demo").0, "NotStalled");
+        }
+        let choice = json!({"spec": {"options": {"autoCompactionAtQuota": false}}});
+        world.edit(DEMO, choice).await;
+        with_members(&mut world, Some(no_rules.clone())).await;
+        let (_, message) = world.condition("demo", "QuotasApplied");
+        assert!(message.contains("have restarted"), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_retention_beside_rules_needs_the_choice() {
+    let mut world = World::running(&spec()).await;
+    let before = world.hash();
+    let options = |options| json!({"spec": {"options": options}});
+    (world.edit(DEMO, options(json!({"autoCompaction": "24h"})))).await;
+    let (reason, message) = world.stalled("demo");
+    assert!(reason == "InvalidSpec" && message.contains("autoCompactionAtQuota"));
+    assert_eq!(world.hash(), before);
+    (world.edit(DEMO, options(json!({"autoCompactionAtQuota": false})))).await;
+    assert_eq!(world.stalled("demo").0, "NotStalled");
+}
+
+#[tokio::test]
 async fn a_failed_request_is_reported_and_holds_up_nothing() {
     let mut world = World::running(&spec()).await;
     world.outdate_pod();

@@ -67,7 +67,7 @@ pub(crate) struct BackupWorkload {
     /// The work that an earlier pod has done for the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) receipt: Option<String>,
-    /// The operator's image, if that of the members lacks the program. An upgrade of the operator
+    /// The operator's image, if that of the members lacks the program or an option. An upgrade of the operator
     /// changes it, and must restart nothing.
     #[serde(skip)]
     pub(crate) other_image: Option<String>,
@@ -329,7 +329,7 @@ fn arguments(job: &BackupJob) -> Vec<String> {
             "run",
             vec![
                 Some(format!("--interval={}", duration(*interval))),
-                Some(format!("--retention={}", duration(*retention))),
+                retention.map(|it| format!("--retention={}", duration(it))),
                 Some("--keep-trying".to_owned()),
             ],
         ),
@@ -338,6 +338,7 @@ fn arguments(job: &BackupJob) -> Vec<String> {
             revision,
             history,
             may_start_empty,
+            is_only_own,
         } => (
             "restore",
             vec![
@@ -345,6 +346,7 @@ fn arguments(job: &BackupJob) -> Vec<String> {
                 revision.map(|revision| format!("--revision={revision}")),
                 (history.as_ref()).map(|history| format!("--history={history}")),
                 may_start_empty.then(|| "--start-empty".to_owned()),
+                is_only_own.then(|| "--only-own".to_owned()),
             ],
         ),
     };

@@ -3,6 +3,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use raftery_status::CHECKING_FOR_WRITER;
 use raftery_status::names::conditions::{BACKUP_CURRENT, RECONCILING, STALLED};
 use raftery_status::names::reasons::POD_FAILING;
 
@@ -73,6 +74,23 @@ pub(crate) fn backup_status(
 }
 
 pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
+    let (mut value, desired) = (of_plan(inputs)?, inputs.desired);
+    if desired.restores_own_backup() && inputs.backup.stage == Stage::Importing {
+        // Unlike a field, this command leaves nothing in the manifest that would apply to the next disaster.
+        let start_empty = desired.goal.kubectl(&format!(
+            r#"raftery backup restore {} "file://$(mktemp -d)" --start-empty"#,
+            desired.name()
+        ));
+        value.message = format!(
+            "{}. The new cluster serves clients once it has restored its own backup, or has found \
+             that there is none. To start empty instead, run {start_empty}.",
+            value.message.trim_end_matches('.')
+        );
+    }
+    Some(value)
+}
+
+fn of_plan(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     if let Some(problem) = &inputs.backup_problem {
         let message = format!("{}. {}", problem.summary, problem.advice);
         return Some(ConditionValue::no(problem.reason, message));
@@ -259,6 +277,12 @@ fn of_report(
             message = format!("{message} The pod has other errors too; see {logs}.");
         }
         return ConditionValue::no("Forked", message);
+    }
+    // Each default restore begins with this check, so it must not stall the cluster.
+    if let [only] = &*report.errors
+        && let Some(at) = only.find(CHECKING_FOR_WRITER)
+    {
+        return ConditionValue::unknown("Restoring", with_fields(desired, job, &only[at..]));
     }
     if !report.errors.is_empty() && !job.is_restore() && inputs.backup.may_be_reconnecting {
         let message = format!("the backup is interrupted while members restart; see {logs}");

@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
+use raftery_status::names::reasons::NEEDS_ATTENTION;
 
 /// Kubernetes limits the length of a condition's message.
 const CONDITION_MESSAGE_LEN_MAX: usize = 32_768;
@@ -56,7 +57,7 @@ impl ConditionValue {
     pub(super) fn warn(&mut self, warning: &str) {
         self.message = format!("{}; {warning}", self.message);
         if self.is_true == Some(true) {
-            "NeedsAttention".clone_into(&mut self.reason);
+            NEEDS_ATTENTION.clone_into(&mut self.reason);
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `DisasterRecoveryReady`: if the cluster is lost with its volumes, its manifest brings the newest
-//! data back before clients are served. The condition is absent without a backup.
+//! data back before clients are served.
+
+use raftery_status::names::reasons::NO_BACKUP;
 
 use super::conditions::ConditionValue;
 use crate::api::{AfterDisaster, DesiredCluster};
@@ -15,13 +17,10 @@ pub(super) fn condition(desired: &DesiredCluster) -> Option<ConditionValue> {
             "WaitsForImport",
             then("it waits until you import its data."),
         ),
-        AfterDisaster::StartsEmpty => ConditionValue::no(
-            "WouldStartEmpty",
-            then(
-                "it serves clients without its data. To restore the backup instead, add \
-                 `bootstrap: {backup: {}}` to the spec in its manifest, or set the chart's \
-                 clusterDefaults.bootstrap. Neither restarts a member.",
-            ),
+        AfterDisaster::NoBackup => ConditionValue::no(
+            NO_BACKUP,
+            "This cluster has no backup, so its data is lost with its volumes. To add one, set \
+             spec.backup, which restarts no member.",
         ),
         AfterDisaster::ReadsOtherLocation => ConditionValue::no(
             "WouldMissBackup",

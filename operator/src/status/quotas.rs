@@ -7,7 +7,7 @@ use raftery_status::names::reasons::{PREFIX_FULL, PREFIX_NEARLY_FULL};
 use super::cluster_version::awaiting_trial;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
-use crate::api::QuotasStatus;
+use crate::api::{COMPACTION_CHOICE, QuotasStatus};
 
 /// Without a leader, the last levels stay.
 pub(super) fn levels(
@@ -37,6 +37,8 @@ pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let mut members = inputs.view.identities();
     let all_support_quotas = members.all(|(at, _)| inputs.snapshot.quotas.contains_key(&at));
     let pending = |message: &str| ConditionValue::no("Pending", message);
+    let is_undecided = desired.spec.options.is_compaction_undecided();
+    let choice = format!("{COMPACTION_CHOICE}. Edit the spec with {edit}.");
     Some(match plan {
         Plan::Unused => return None,
         Plan::Invalid => {
@@ -57,9 +59,19 @@ pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             );
             ConditionValue::no("OldMembers", message)
         }
+        Plan::AwaitChoice if is_undecided => {
+            ConditionValue::no("InvalidSpec", format!("no rule is in force yet: {choice}"))
+        }
+        Plan::AwaitChoice => pending("waiting until all members have restarted with spec.options"),
         Plan::ReadOnly => pending("the rules do not change while the cluster is paused or blocked"),
         Plan::Configure => pending("sending the rules to the leader"),
-        Plan::Applied => ConditionValue::yes("Applied", "the rules of spec.quotas are in force"),
+        Plan::Applied => {
+            let mut value = ConditionValue::yes("Applied", "the rules of spec.quotas are in force");
+            if is_undecided {
+                value.warn(&format!("they can shorten the retention: {choice}"));
+            }
+            value
+        }
     })
 }
 

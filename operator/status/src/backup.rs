@@ -53,7 +53,7 @@ pub struct BackupFork {
     pub cluster_revision: i64,
 }
 
-/// The import of a cluster that was created with spec.bootstrap.
+/// The import of a cluster that was created with spec.bootstrap or spec.backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ImportStatus {

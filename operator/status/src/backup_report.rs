@@ -12,6 +12,9 @@ use crate::backup::BackupFork;
 /// The recovery point of a current backup may be two intervals and this much old.
 const LAG_TOLERANCE: Duration = Duration::from_secs(60);
 
+/// The words in `errors` with which a restore reports a wait that is no fault, and that ends by itself.
+pub const CHECKING_FOR_WRITER: &str = "checking that no other cluster still writes";
+
 /// The response to `GET /status`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -16,7 +16,7 @@ mod restore;
 mod rollout;
 
 pub use backup::{BackupFork, BackupStatus, ImportPhase, ImportStatus};
-pub use backup_report::{BackupPhase, BackupReport};
+pub use backup_report::{BackupPhase, BackupReport, CHECKING_FOR_WRITER};
 pub use cluster::{
     AlarmStatus, AlarmType, AuthStatus, ClientAccess, ClusterVersionStatus, Handled, StorageStatus,
     TrialStatus,

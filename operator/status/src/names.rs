@@ -29,6 +29,8 @@ pub mod conditions {
 pub mod reasons {
     pub const EXPORTED: &str = "Exported";
     pub const MEMORY_NEARLY_FULL: &str = "MemoryNearlyFull";
+    pub const NEEDS_ATTENTION: &str = "NeedsAttention";
+    pub const NO_BACKUP: &str = "NoBackup";
     pub const POD_FAILING: &str = "PodFailing";
     pub const POD_NOT_READY: &str = "PodNotReady";
     pub const PREFIX_FULL: &str = "PrefixFull";

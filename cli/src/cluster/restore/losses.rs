@@ -38,6 +38,10 @@ pub(super) fn explain(
             screen.paragraph("Warning: ", warning);
         }
     }
+    for member in (cluster.status.members.iter()).filter(|it| it.quarantined.is_some()) {
+        let lost = format!("All writes that only the quarantined {member} has, permanently.");
+        screen.paragraph("Lost:    ", &lost);
+    }
     screen.paragraph(
         "Clients: ",
         "They are locked out until the restore finishes. Then they reconnect with the same \

@@ -93,5 +93,6 @@ pub(crate) fn report(handle: &Handle, found: Vec<QuotaUsage>) -> pb::Report {
     pb::Report {
         is_enabled: handle.cluster_version() >= ClusterVersion::PREFIX_QUOTAS,
         rules: found.into_iter().map(rule_usage).collect(),
+        is_compaction_undecided: handle.is_compaction_undecided(),
     }
 }

@@ -45,6 +45,12 @@ impl Handle {
         self.running().map_or(0, |it| it.prefix_gate.refusals(rule))
     }
 
+    /// Returns whether this member has a retention, but no `--auto-compaction-at-quota`.
+    #[must_use]
+    pub fn is_compaction_undecided(&self) -> bool {
+        (self.running()).is_ok_and(|it| it.quota_settings.is_compaction_undecided())
+    }
+
     /// Replaces all rules, unless they are the current ones. The cluster need not be open.
     ///
     /// # Errors
@@ -68,6 +74,13 @@ impl Handle {
         let too_low = QuotaRuleError::NotEnabled;
         self.wait_for_version(ClusterVersion::PREFIX_QUOTAS, too_low.clone(), too_low)
             .await?;
+        // The operator decides this for `Replace`, since it knows the settings of all members.
+        if matches!(change, QuotaChange::Set(_))
+            && self.is_compaction_undecided()
+            && !self.running()?.shared.has_prefix_quotas()
+        {
+            return Err(QuotaRuleError::CompactionUndecided.into());
+        }
         let (proposer, command) = (&self.running()?.proposer, Command::ChangeQuotas(change));
         match proposer.replicate_as(login, &command).await? {
             (_, Outcome::Quotas(changed)) => Ok(changed?),

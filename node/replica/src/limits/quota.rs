@@ -8,6 +8,7 @@ use raftery_state::Quota;
 pub(crate) struct QuotaSettings {
     of_mode: Quota,
     compacts: Option<bool>,
+    has_retention: bool,
 }
 
 impl QuotaSettings {
@@ -19,7 +20,13 @@ impl QuotaSettings {
                 compacts: config.auto_compaction == Some(AutoCompaction::Quota),
             },
             compacts: config.auto_compaction_at_quota,
+            has_retention: (config.auto_compaction).is_some_and(|it| it != AutoCompaction::Quota),
         }
+    }
+
+    /// Returns whether quotas by prefix would shorten a retention although nobody has chosen that.
+    pub(crate) fn is_compaction_undecided(self) -> bool {
+        self.has_retention && self.compacts.is_none()
     }
 
     pub(crate) fn quota(self, has_rules: bool) -> Quota {

@@ -12,8 +12,8 @@ use crate::observed::{MachineState, Observed};
 use crate::restore_state::request::Request;
 use crate::restore_state::{Note, Order, Phase, Proof, Report};
 use crate::spec::Spec;
-use crate::split;
 use crate::view::ClusterView;
+use crate::{quarantine, split};
 
 /// A dry run suspends the retention for so long. A later confirmation repeats the proof.
 const PROOF_VALID_FOR: Duration = Duration::from_secs(3600);
@@ -443,6 +443,8 @@ fn check_cluster(view: &ClusterView<'_>, note: &Note) -> Result<(), String> {
         "a recovery is in progress".to_owned()
     } else if split::find(view).is_some() && !note.request.discards {
         "the cluster has split, and the backup can hold only one of its histories".to_owned()
+    } else if let (Err(cause), false) = (quarantine::check_restore(view), note.request.discards) {
+        cause
     } else if view.spec.replicas == 0 {
         "the cluster is stopped. Start it, so that its last write can be verified".to_owned()
     } else if view.notes.failed_rollout.is_some() || view.observed.has_bad_secret {

@@ -38,7 +38,7 @@ type Puts = BTreeMap<String, i64>;
 async fn the_same_manifest_restores_a_deleted_namespace() -> Outcome {
     let sandbox = crate::sandbox("e2e-disaster").await?;
     let (kube, directory) = (&sandbox.kube, tempfile::tempdir()?);
-    let s3 = S3Server::start(control_plane_address().await?, directory.path()).await?;
+    let mut s3 = S3Server::start(control_plane_address().await?, directory.path()).await?;
     let manifest = manifest(&s3);
     kube.apply(&manifest.to_string()).await?;
     let demo = kube.cluster("demo");
@@ -67,7 +67,17 @@ async fn the_same_manifest_restores_a_deleted_namespace() -> Outcome {
     kube.kubectl(&["create", "namespace", &kube.namespace])
         .await?;
     if !environment::is_soak() {
-        wrong_credentials_start_nothing(&demo, manifest.clone()).await?;
+        s3.kill();
+        expect_wait(&demo, &manifest, &["cannot list", "--start-empty"]).await?;
+        // The pod must not restore before it has the wrong credentials.
+        let mut wrong = manifest.clone();
+        wrong["items"][0]["stringData"]["AWS_SECRET_ACCESS_KEY"] = json!("wrong");
+        kube.apply(&wrong.to_string()).await?;
+        let pod = ["delete", "pod", "-l", "raftery.dev/component=backup"];
+        kube.kubectl(&pod).await?;
+        s3.restart().await?;
+        let words = ["SignatureDoesNotMatch", "AWS_SECRET_ACCESS_KEY"];
+        expect_wait(&demo, &wrong, &words).await?;
     }
 
     let applied = Instant::now();
@@ -112,10 +122,38 @@ async fn the_same_manifest_restores_a_deleted_namespace() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_cluster_starts_empty_with_the_printed_command() -> Outcome {
+    let sandbox = crate::sandbox("e2e-start-empty").await?;
+    let backup = json!({ "url": "s3://none/demo", "credentialsSecretRef": { "name": "missing" } });
+    let spec = json!({ "replicas": 1, "backup": backup });
+    let demo = clusters::apply(&sandbox.kube, "demo", &spec).await?;
+    let waits = |it: &Status| it.reports("BackupCurrent", "SecretMissing", &["--start-empty"]);
+    let status = demo.wait_until("it waits", READY_LIMIT, waits).await?;
+    assert!(status.has("Writable", "False"), "{status}");
+
+    let condition = status.condition("BackupCurrent").context("no condition")?;
+    let mut parts = condition.message.split('`');
+    let command = parts.find(|it| it.contains("--start-empty"));
+    let command = command.context("it names no command")?;
+    wait::until("the command succeeds", READY_LIMIT, async || {
+        process::run(Command::new("sh").args(["-c", command])).await
+    })
+    .await?;
+    demo.settled(READY_LIMIT).await?;
+    put(&mut demo.client(0).await?, "key/first").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_added_and_restored_to_a_time() -> Outcome {
     let sandbox = crate::sandbox("e2e-backup").await?;
     let kube = &sandbox.kube;
     let demo = clusters::create(kube, "demo", &json!({ "replicas": 1 })).await?;
+    let status = demo.status().await?;
+    assert!(
+        status.reports("DisasterRecoveryReady", "NoBackup", &["spec.backup"]),
+        "{status}"
+    );
     let members = pod_runs(&demo).await?;
     let place = json!({
         "url": VOLUME_URL,
@@ -298,7 +336,6 @@ fn manifest(s3: &S3Server) -> Value {
                 "credentialsSecretRef": { "name": "s3" },
                 "keySecretRef": { "name": "key" },
             },
-            "bootstrap": { "backup": { "ifMissing": "StartEmpty" } },
         },
     });
     let credentials = secret("s3", &json!({ id.0: id.1, password.0: password.1 }));
@@ -315,13 +352,12 @@ pub(crate) fn new_key() -> String {
     format!("{}\n", key.expose_secret())
 }
 
-async fn wrong_credentials_start_nothing(demo: &RaftCluster, mut manifest: Value) -> Result<()> {
-    manifest["items"][0]["stringData"]["AWS_SECRET_ACCESS_KEY"] = json!("wrong");
+/// Applies a manifest whose backup cannot be read. The cluster must serve no client, and say why in these words.
+async fn expect_wait(demo: &RaftCluster, manifest: &Value, words: &[&str]) -> Result<()> {
     demo.kube.apply(&manifest.to_string()).await?;
-    let words = ["SignatureDoesNotMatch", "AWS_SECRET_ACCESS_KEY"];
-    let fails = |status: &Status| status.reports("BackupCurrent", "RestoreFailing", &words);
+    let fails = |status: &Status| status.reports("BackupCurrent", "RestoreFailing", words);
     let status = demo
-        .wait_until("the restore fails", READY_LIMIT, fails)
+        .wait_until("the restore fails", REPLACED_LIMIT, fails)
         .await?;
     ensure!(
         status.import["phase"] == "Waiting" && status.has("Writable", "False"),

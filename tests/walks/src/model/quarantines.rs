@@ -1,5 +1,6 @@
 //! Quarantined members: what the operator knows about them, and the rules for their volumes.
 
+use raftery_plan::restore::Phase;
 use raftery_plan::{MemberId, Observed, Plan, Step};
 
 use super::raft::is_majority;
@@ -39,6 +40,13 @@ impl Model {
                     !requests.contains(&Some(id)) && !self.claims[&ordinal].object.terminating
                 })
         };
+        let was_decided = self.restore_phase() == Some(Phase::Replacing) || self.is_replacing();
+        let erases_all = (plan.notes.restore.iter())
+            .any(|note| note.phase == Phase::Replacing && !note.request.discards && !was_decided);
+        self.require(
+            !erases_all || !self.claims.keys().any(|at| awaits_decision(*at)),
+            "a restore erases a quarantined member only if a person discards its data",
+        );
         let is_restoring = (plan.notes.restore.as_ref()).is_some_and(|note| note.is_under_way());
         match plan.step {
             Some(Step::DeleteClaim { ordinal, .. }) if !is_restoring => self.require(

@@ -66,8 +66,27 @@ fn the_rules_are_sent_whenever_they_differ() {
         change(&mut model);
         let observed = model.observe();
         let view = ClusterView::new(&model.spec, &observed, model.notes.clone(), model.now);
-        let plan = quotas::plan(&view, &model.plan(), wanted, report.as_ref());
+        let plan = quotas::plan(&view, &model.plan(), wanted, report.as_ref(), false);
         assert_eq!(plan, expected, "case {case}");
+    }
+}
+
+#[test]
+fn only_the_first_rules_await_a_choice_about_compaction() {
+    let model = Model::founded(3);
+    let observed = model.observe();
+    let view = ClusterView::new(&model.spec, &observed, model.notes.clone(), model.now);
+    let (none, old, new) = (&[][..], &[rule("/a/", 1)][..], &[rule("/a/", 2)][..]);
+    for (wanted, present, expected) in [
+        (none, none, Plan::Unused),
+        (new, none, Plan::AwaitChoice),
+        (new, old, Plan::Configure),
+        (new, new, Plan::Applied),
+        (none, old, Plan::Configure),
+    ] {
+        let present = report(present);
+        let plan = quotas::plan(&view, &model.plan(), Some(wanted), Some(&present), true);
+        assert_eq!(plan, expected);
     }
 }
 

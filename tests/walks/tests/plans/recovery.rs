@@ -115,8 +115,7 @@ fn empty_disks_lead_to_the_backup_of_the_spec() {
 
     model.notes = raftery_plan::Notes::default();
     for (restores, has_backup, advice) in [
-        (true, true, "To restore the backup of spec.bootstrap.backup"),
-        (false, true, "first add spec.bootstrap.backup"),
+        (true, true, "To restore the backup instead"),
         (false, false, "To start an empty cluster"),
     ] {
         (model.spec.restores_backup, model.spec.has_backup) = (restores, has_backup);

@@ -178,6 +178,34 @@ fn a_dry_run_or_a_refusal_touches_nothing() {
 }
 
 #[test]
+fn a_quarantine_refuses_a_restore_until_a_person_decides() {
+    for phase in [None, Some(Phase::Fencing), Some(Phase::Storing)] {
+        let mut model = Model::founded(3);
+        let before = disks(&model);
+        model.ask_for_restore("id=1");
+        phase.inspect(|phase| run_to(&mut model, *phase));
+        model.set_flaw(2, Some(Flaw::Diverged));
+        run_to(&mut model, Phase::Refused);
+        let refusal = model.notes.restore.as_ref().unwrap().summary();
+        for words in ["demo-2 is quarantined", "replace demo-2", "--discard"] {
+            assert!(refusal.contains(words), "{refusal}");
+        }
+        model.run(200);
+        assert_stalled(&model, Obstacle::Quarantined, "demo-2", "replace demo-2");
+        assert_eq!(disks(&model), before);
+
+        let mut replaced = model.clone();
+        replaced.spec.replace = Some(replaced.notes.quarantined[0].id);
+        replaced.run(200);
+        replaced.ask_for_restore("id=2");
+        assert_serves(&mut replaced, 1);
+
+        model.ask_for_restore("id=2,discard");
+        run_to(&mut model, Phase::Done);
+    }
+}
+
+#[test]
 fn a_cancellation_works_until_the_volumes_go() {
     for phase in [
         Phase::Proving,

@@ -102,6 +102,7 @@ async fn one_manifest_in_two_namespaces_mixes_no_data() -> Outcome {
     let mut client = connect(&production).await?;
     second.kube.apply(&manifest).await?;
     let mut tester = connect(&staging).await?;
+    wait_for_event(&staging, "StartedEmpty", &s3.url("demo")).await?;
 
     stop_at(&production, put(&mut client, "key/order").await?).await?;
     destroy(&production).await?;

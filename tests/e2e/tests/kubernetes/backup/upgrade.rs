@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
 use raftery_e2e::kube::{Sandbox, Status};
 use raftery_e2e::outcome::Outcome;
 use serde_json::json;
@@ -24,7 +23,6 @@ async fn a_backup_continues_through_an_upgrade() -> Outcome {
     create_volume(kube).await?;
     let mut spec = on_volume(VOLUME_URL, "1s");
     spec["replicas"] = json!(3);
-    spec["bootstrap"] = json!({ "backup": { "ifMissing": "StartEmpty" } });
     let demo = clusters::apply(kube, "demo", &spec).await?;
     let mut client = connect(&demo).await?;
     let first = put(&mut client, "key/1").await?;
@@ -35,8 +33,6 @@ async fn a_backup_continues_through_an_upgrade() -> Outcome {
         .wait_until("the write is stored", READY_LIMIT, has_range)
         .await?;
     assert_ne!(before.version, VERSION);
-    // The pod of the restore may still be ending.
-    clusters::wait_for_count::<Pod>(kube, 4).await?;
     let pods = pod_runs(&demo).await?;
 
     upgrade_operator().await?;
@@ -68,11 +64,16 @@ async fn a_backup_continues_through_an_upgrade() -> Outcome {
         assert_eq!(after.backup[field], before.backup[field], "{field}");
     }
 
-    destroy(&demo).await?;
-    clusters::apply(kube, "demo", &spec).await?;
-    assert_eq!(
-        keys(&mut connect(&demo).await?).await?,
-        ["key/1", "key/2", "key/3"]
-    );
+    // The image of 0.12.0 lacks the default restore. Earlier releases cannot run on this backup.
+    let pinned = Some(&*before.version).filter(|it| *it == "0.12.0");
+    for version in pinned.into_iter().chain([VERSION]) {
+        destroy(&demo).await?;
+        spec["version"] = json!(version);
+        clusters::apply(kube, "demo", &spec).await?;
+        assert_eq!(
+            keys(&mut connect(&demo).await?).await?,
+            ["key/1", "key/2", "key/3"]
+        );
+    }
     Ok(())
 }

@@ -22,6 +22,7 @@ const LARGE_BYTES: usize = 400_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn one_api_server_cannot_stop_the_writes_of_another() -> Outcome {
     let mut cluster = keeping_an_hour(3, QUOTA_BYTES)?;
+    cluster.set("auto-compaction-at-quota", "true");
     cluster.start().await?;
     set(&cluster, tenants(Some(TENANT_BYTES), None)).await?;
     let start = async |name: &str| {

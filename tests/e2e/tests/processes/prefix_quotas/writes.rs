@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use etcd_client::{DeleteOptions, LockOptions, PutOptions, Txn, TxnOp};
 use futures::future::join_all;
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
+use raftery_e2e::{environment, process, wait};
 use raftery_proto::quotas::DeleteRequest;
+use tokio::process::Command;
 use tonic::Code;
 
 use super::{
@@ -21,6 +23,7 @@ const VALUE_BYTES: usize = 100_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_that_fills_or_overwrites_stops_no_other() -> Outcome {
     let mut cluster = keeping_an_hour(3, QUOTA_BYTES)?;
+    cluster.set("auto-compaction-at-quota", "true");
     cluster.start().await?;
     set(&cluster, tenants(Some(350_000), None)).await?;
     let (mut loud, mut calm) = (
@@ -139,8 +142,10 @@ async fn the_option_or_else_the_rules_turn_compaction_on() -> Outcome {
         (Some("false"), true, false),
         (None, false, false),
     ] {
-        let mut cluster = keeping_an_hour(1, QUOTA_BYTES)?;
+        let mut cluster = Cluster::new(1)?;
+        cluster.set("quota-backend-bytes", &QUOTA_BYTES.to_string());
         if let Some(option) = option {
+            cluster.set("auto-compaction-retention", "1h");
             cluster.set("auto-compaction-at-quota", option);
         }
         cluster.start().await?;
@@ -173,5 +178,49 @@ async fn the_option_or_else_the_rules_turn_compaction_on() -> Outcome {
             client.put("/a/1", vec![0; VALUE_BYTES], None).await?;
         }
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_rule_beside_a_retention_needs_a_choice() -> Outcome {
+    let mut cluster = keeping_an_hour(1, QUOTA_BYTES)?;
+    cluster.start().await?;
+    let node = &cluster.nodes[0];
+    wait::until("the rule is refused", TIMEOUT, async || {
+        let refusal = quotas(node)?.set(tenants(None, Some(1))).await.err();
+        let refusal = refusal.context("the rule was accepted")?;
+        let names_flag = refusal.message().contains("--auto-compaction-at-quota");
+        ensure!(
+            refusal.code() == Code::FailedPrecondition && names_flag,
+            "{refusal}"
+        );
+        Ok(())
+    })
+    .await?;
+    assert_eq!(counted(node).await?.rules, []);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_with_both_writes_and_asks_for_the_choice() -> Outcome {
+    let mut cluster = Cluster::new(1)?;
+    cluster.set("quota-backend-bytes", &QUOTA_BYTES.to_string());
+    cluster.start().await?;
+    set(&cluster, tenants(None, Some(1))).await?;
+    let node = &mut cluster.nodes[0];
+    node.kill()?;
+    node.set("auto-compaction-retention", "1h");
+    node.start()?;
+    node.serves(TIMEOUT).await?;
+
+    set(&cluster, tenants(None, Some(2))).await?;
+    let mut client = cluster.nodes[0].client().await?;
+    for _ in 0..=QUOTA_BYTES / VALUE_BYTES {
+        client.put("/a/1", vec![0; VALUE_BYTES], None).await?;
+    }
+    let mut status = Command::new(environment::raftery()?);
+    status.args(["status", "--endpoint", &cluster.nodes[0].client_url()]);
+    let shown = process::run(&mut status).await?;
+    assert!(shown.contains("--auto-compaction-at-quota"), "{shown}");
     Ok(())
 }
