@@ -385,7 +385,44 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
+
+    #[tokio::test]
+    async fn only_a_shared_directory_gives_its_group_access() -> Result<()> {
+        for (root, is_shared) in [
+            (0o755, false),
+            (0o1777, false),
+            (0o2755, true),
+            (0o777, true),
+        ] {
+            let directory = tempfile::tempdir()?;
+            let mode = |path: &str| {
+                let metadata = directory.path().join(path).metadata();
+                metadata.map(|it| it.permissions().mode() & 0o077)
+            };
+            fs::set_permissions(&directory, Permissions::from_mode(root))?;
+            // These have all that the umask allows.
+            fs::create_dir(directory.path().join("plain"))?;
+            fs::write(directory.path().join("plain/file"), "")?;
+            let url = directory.path().display().to_string();
+            let bucket = Bucket::open(&url, Keys::default(), IfAbsent::Fail)?;
+            bucket.put_text("a/file", "text").await?;
+            bucket.put_text("b/file", "").await?;
+            let group = if is_shared { 0o070 } else { 0 };
+            for (path, like) in [
+                ("a", "plain"),
+                ("b", "plain"),
+                ("a/file", "plain/file"),
+                ("b/file", "plain/file"),
+            ] {
+                assert_eq!(mode(path)?, mode(like)? & group, "{path} in {root:o}");
+            }
+        }
+        Ok(())
+    }
 
     #[tokio::test]
     async fn a_text_is_written_twice_listed_and_deleted_twice() -> Result<()> {

@@ -22,7 +22,7 @@ pub(crate) use self::revision::{OpenRevision, Piece, PieceReader, Revision};
 use crate::fault::Fault;
 use crate::name::{Kind, Name, stamp_of};
 
-/// Formats 2 to 5 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
+/// Formats 2 to 6 only add labels and fields that a reader of format 1 can ignore, so objects keep this number.
 pub(crate) const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Message)]

@@ -22,6 +22,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use raftery_client::TlsFiles;
 use raftery_proto::etcdserverpb::AlarmType;
 use raftery_proto::imports::MoveState;
 use raftery_proto::imports::move_state::Phase;
@@ -40,8 +41,10 @@ const SEALED_ADVICE: &str = "The target has all data, but does not serve clients
 
 /// The two clusters of a move.
 pub struct Plan {
-    /// Each member of etcd.
+    /// Each member of etcd. [`finish`] needs none, and adds those that the seal names.
     pub source: Endpoints,
+    /// The certificates for the members that the seal names.
+    pub source_tls: TlsFiles,
     /// The cluster that waits for an import.
     pub target: Rc<dyn Members>,
     /// The target's certificates are checked at these URLs.
@@ -154,7 +157,13 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
     let target = Target::look(plan)
         .await?
         .filter(|it| it.state().phase() != Phase::Open);
-    let answering = Silence::unwatched(&plan.source).answering().await;
+    let mut source = plan.source.clone();
+    for url in target.iter().flat_map(|it| it.state().source_urls) {
+        if !source.all.iter().any(|it| it.name() == url) {
+            source.all.push(Endpoint::parse(&url, &plan.source_tls)?);
+        }
+    }
+    let answering = Silence::unwatched(&source).answering().await;
     let Some(target) = target else {
         ensure!(
             answering.is_empty(),
@@ -170,15 +179,16 @@ pub async fn finish(plan: &Plan, place: &Workplace) -> Result<Moved> {
         "the target isn't sealed, so it may lack writes. Start etcd, and repeat the migration with --switch"
     );
     ensure!(
+        !source.all.is_empty(),
+        "the target has not stored the URLs of etcd. Name all members of etcd in --from"
+    );
+    ensure!(
         answering.is_empty(),
         "{} still accepts connections. Stop it, or repeat the migration with --switch",
         answering.join(", ")
     );
-    let asked = Vec::from_iter(plan.source.all.iter().map(Endpoint::name));
-    place.note(&format!(
-        "etcd does not respond at {}. If it has a member at another URL, stop that member now",
-        asked.join(", ")
-    ));
+    let asked = Vec::from_iter(source.all.iter().map(Endpoint::name)).join(", ");
+    place.note(&format!("etcd does not respond at {asked}"));
     open(place, &target, &seal, None).await
 }
 

@@ -1,10 +1,10 @@
 //! Restores a backup into a snapshot file, or into a cluster that waits for an import.
 
+mod activity;
 mod sending;
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
@@ -14,6 +14,7 @@ use raftery_proto::imports::Source;
 use raftery_proto::imports::move_state::Phase;
 use serde::Serialize;
 
+pub use self::activity::Activity;
 use self::sending::{OtherData, Outgoing, open_empty};
 use crate::bucket::Bucket;
 use crate::catalog::{Catalog, History, Moment, Object, Preference};
@@ -37,6 +38,10 @@ pub struct Choice {
     pub keeps_revision: bool,
     /// Also uses changes after which a verification has found another hash.
     pub accepts_mismatch: bool,
+    /// Opens a cluster without data if there is no backup.
+    pub may_start_empty: bool,
+    /// Ignores the backups of other owners, and takes none that a cluster still writes unless `history` names it.
+    pub is_only_own: bool,
 }
 
 /// The result of a restore.
@@ -183,13 +188,13 @@ pub async fn selection_into_file<W: Send + 'static>(
     place.blocking(write).await
 }
 
-/// Imports a backup, or the rest of it. With `may_start_empty`, a listing without any object opens the cluster.
+/// Imports a backup, or the rest of it. Repeated attempts share `activity`.
 pub async fn into_cluster(
     bucket: &Bucket,
     place: &Workplace,
     choice: Choice,
     cluster: &Session,
-    may_start_empty: bool,
+    activity: &mut Activity,
 ) -> Result<Outcome> {
     place.wait("Connecting");
     let (begun, quota_bytes) = match cluster.import_state().await? {
@@ -201,9 +206,16 @@ pub async fn into_cluster(
         }
     };
     place.wait("Listing the backup");
-    let catalog = bucket.catalog().await?;
-    if catalog.is_empty() && may_start_empty && !choice.is_named() {
-        if bucket.has_hidden_versions().await? {
+    // While the object storage fails, another cluster cannot upload either.
+    let catalog = (bucket.catalog().await).inspect_err(|_| *activity = Activity::default())?;
+    let sole_owner = match choice.is_only_own {
+        true => Some(bucket.owner().context("--only-own needs an --owner")?),
+        false => None,
+    };
+    let has_no_backup = sole_owner.map_or(catalog.is_empty(), |it| catalog.has_nothing_of(it));
+    if has_no_backup && choice.may_start_empty && !choice.is_named() {
+        // The retention of other owners leaves old versions, too.
+        if catalog.histories.is_empty() && bucket.has_hidden_versions().await? {
             bail!(
                 "the backup in {} was deleted, but the object storage keeps it as old versions. To restore it, make \
                  them current again, in S3 by removing the delete markers. To start empty, delete them or use \
@@ -213,6 +225,14 @@ pub async fn into_cluster(
         }
         open_empty(cluster).await?;
         return Ok(Outcome::StartedEmpty);
+    }
+    if let Some(owner) = sole_owner.filter(|_| begun.is_none()) {
+        let failed = || format!("cannot restore from {} yet", bucket.url());
+        let history =
+            (catalog.choose_own(owner, choice.history, choice.moment)).with_context(failed)?;
+        if choice.history.is_none() {
+            (activity.ensure_ended(&catalog, history, Instant::now())).with_context(failed)?;
+        }
     }
     let send = async |fetched, restored: Restored| {
         let data = outgoing(place, choice, fetched, restored, begun).await?;
@@ -297,14 +317,9 @@ async fn read_choice<T>(
         true => (usable.choose_for(bucket.owner(), choice.history, moment)).unwrap_or(history),
         false => history,
     };
-    let noted = RefCell::new(BTreeSet::new());
+    note_origin(bucket, place, catalog, history, choice);
     let attempt = async |intact: &History, base| {
         let fetched = fetch(bucket, place, intact, base, moment).await?;
-        for text in notes(bucket, catalog, history, choice, &fetched) {
-            if noted.borrow_mut().insert(text.clone()) {
-                place.note(&text);
-            }
-        }
         let new_revision = match begun {
             Some(source) => source
                 .revision
@@ -330,16 +345,15 @@ async fn read_choice<T>(
 }
 
 /// Says how the restored data may differ from what a person expects.
-fn notes(
+fn note_origin(
     bucket: &Bucket,
+    place: &Workplace,
     catalog: &Catalog,
     history: &History,
     choice: Choice,
-    fetched: &Fetched,
-) -> Vec<String> {
-    let (moment, mut notes) = (choice.moment, Vec::new());
+) {
     if let Some((ours, theirs)) = bucket.owner().zip(history.owner()).filter(|(a, b)| a != b) {
-        notes.push(format!("Restoring the data of {theirs} for {ours}"));
+        place.note(&format!("Restoring the data of {theirs} for {ours}"));
     }
     let is_unreachable =
         |it: &&History| it.id > history.id && it.owner() == history.owner() && !it.has_begun();
@@ -349,18 +363,8 @@ fn notes(
         .rfind(is_unreachable)
         .filter(|_| !choice.is_named())
     {
-        notes.push(format!("Warning: the cluster went on to revision {}, but the history {} has no base backup. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
+        place.note(&format!("Warning: the cluster went on to revision {}, but the history {} has no base backup. The newest data that can be restored is that of {}", later.highest_revision(), later.id, history.id));
     }
-    if matches!(moment, Moment::Time(time) if history.revision_by(time) > fetched.revision) {
-        notes.push(format!("Warning: the backup's times around {moment} are out of order. Writes after revision {} may be missing; --revision can reach them", fetched.revision));
-    }
-    if fetched.is_next_late {
-        notes.push(format!(
-            "Warning: the backup wasn't following the cluster at {moment}. Writes after {} may be missing; --revision can reach them",
-            fetched.time
-        ));
-    }
-    notes
 }
 
 /// Tries other objects in place of those that are damaged, need a key that is gone, or are newer than an import.

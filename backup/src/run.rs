@@ -45,7 +45,7 @@ use self::recording::{Job, Recording, random};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
 use crate::client::{Reads, Session};
-use crate::restore::{self, Choice, Outcome};
+use crate::restore::{self, Activity, Choice, Outcome};
 use crate::workplace::Workplace;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -65,14 +65,16 @@ const LEASE_PERIOD: Duration = Duration::from_millis(200);
 pub struct Settings {
     /// The time between two uploads.
     pub interval: Duration,
-    /// Each moment of this age or less stays restorable.
-    pub retention: Duration,
+    /// Each moment of this age or less stays restorable. `None` keeps the backup's retention.
+    pub retention: Option<Duration>,
     /// A new base follows after this time.
     pub base_interval: Duration,
     /// A new base also follows when the changes outweigh both the base and this size.
     pub base_bytes: u64,
     /// Otherwise an error before the first upload ends the work, since it is probably a mistake.
     pub keeps_trying: bool,
+    /// Otherwise a process without a key begins no history after an encrypted one.
+    pub allows_plaintext: bool,
 }
 
 /// The reason why a process stops adding to a history.
@@ -168,44 +170,23 @@ async fn back_up(job: &Job<'_>, stop: impl Future<Output = ()>) -> Result<()> {
     }
 }
 
-/// Repeats a restore into a cluster until it has succeeded, and shows its errors in the monitor.
+/// Repeats a restore into a cluster until it has succeeded, and shows its errors in the monitor. It uses the cluster's
+/// `own` backup if that descends from `source`.
 pub async fn restore_until_done(
-    bucket: &Bucket,
-    place: &Workplace,
-    choice: Choice,
-    cluster: &Session,
-    may_start_empty: bool,
-    monitor: &Monitor,
-) -> Outcome {
-    restore_own_until_done(
-        bucket,
-        None,
-        place,
-        choice,
-        cluster,
-        may_start_empty,
-        monitor,
-    )
-    .await
-}
-
-/// Like [`restore_until_done`], but from the cluster's `own` backup if that descends from `source`.
-pub async fn restore_own_until_done(
     source: &Bucket,
     own: Option<&Bucket>,
     place: &Workplace,
     choice: Choice,
     cluster: &Session,
-    may_start_empty: bool,
     monitor: &Monitor,
 ) -> Outcome {
     monitor.set_phase(BackupPhase::Restoring);
-    let mut pause = RETRY_AFTER;
+    let (mut pause, mut activity) = (RETRY_AFTER, Activity::default());
     loop {
         let attempt = async {
             let bucket = restore::preferred(source, own, place, choice).await?;
             let outcome =
-                restore::into_cluster(bucket, place, choice, cluster, may_start_empty).await?;
+                restore::into_cluster(bucket, place, choice, cluster, &mut activity).await?;
             anyhow::Ok((outcome, bucket.url()))
         };
         let result = attempt.await;

@@ -71,10 +71,10 @@ pub(crate) async fn run(args: &MoveArgs) -> Result<bool> {
     print(format, &moved, describe_moved).map(|()| true)
 }
 
-/// Returns the command for the same two clusters. `--finish` can't detect a member that a retyped `--from` lacks.
+/// Returns the command for the same two clusters.
 fn command(args: &MoveArgs, user: Option<&User>) -> String {
     let mut line = "raftery move".to_owned();
-    line += &option("from", &args.from.join(","));
+    line.extend((!args.from.is_empty()).then(|| option("from", &args.from.join(","))));
     line += &option("to", &args.to.join(","));
     let files = [
         ("from-cacert", &args.from_cacert),
@@ -113,7 +113,10 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
         cert: args.to_cert.clone().or(from.cert.clone()),
         key: args.to_key.clone().or(from.key.clone()),
     };
-    let source = endpoints(&args.from, &from).context("cannot use --from")?;
+    let source = match args.from[..] {
+        [] => Vec::new(),
+        _ => endpoints(&args.from, &from).context("cannot use --from")?,
+    };
     let target = endpoints(&args.to, &to).context("cannot use --to")?;
     if let Some(shared) = target
         .iter()
@@ -130,6 +133,7 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
             all: source,
             user: login::user(&args.login)?,
         },
+        source_tls: from,
         target_urls: if args.skip_certificate_check {
             Vec::new()
         } else {

@@ -2,6 +2,7 @@
 
 mod labelled;
 mod random;
+mod settings;
 
 use std::time::Duration;
 

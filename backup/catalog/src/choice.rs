@@ -35,7 +35,7 @@ impl Catalog {
         if self.histories.is_empty() {
             match (self.vacant.first(), self.others.first()) {
                 (Some(it), _) => bail!(
-                    "the history {} has labels, but no data. If none is expected, remove them with `raftery backup delete --all`",
+                    "the history {} has labels, but no data. If none is expected, pass this URL and --all to `raftery backup delete`",
                     it.id
                 ),
                 (None, Some(other)) => {
@@ -81,6 +81,36 @@ impl Catalog {
                 listed(&found)
             ),
         }
+    }
+
+    /// Returns true if no history can be this owner's. One without an owner can.
+    #[must_use]
+    pub fn has_nothing_of(&self, owner: &Owner) -> bool {
+        !(self.histories.iter()).any(|it| it.may_belong_to(Some(owner)))
+            && !self.vacant.iter().any(|it| it.owner() == Some(owner))
+    }
+
+    /// Like [`Catalog::choose_for`], but never returns another owner's history. One without an owner must be named.
+    pub fn choose_own(
+        &self,
+        owner: &Owner,
+        named: Option<HistoryId>,
+        moment: Moment,
+    ) -> Result<&History> {
+        let history = self.choose_for(Some(owner), named, moment)?;
+        match history.owner() {
+            Some(theirs) => ensure!(
+                theirs == owner,
+                "the history {} belongs to {theirs}, and {owner} has none with {moment}:\n{self}",
+                history.id
+            ),
+            None => ensure!(
+                named.is_some(),
+                "the history {0} has no owner, so it may be another cluster's. To restore it, set --history to {0}",
+                history.id
+            ),
+        }
+        Ok(history)
     }
 
     /// Compares this backup, which a cluster writes, with the one that its manifest tells it to restore.

@@ -8,12 +8,14 @@
 //!              seed-FROM-TO                         the restore with which the first of its ancestors began
 //!              writer-LINEAGE-SECONDS               follows these, and puts the links into effect
 //!              start-REVISION                       each process that begins the history stores the changes after it
+//!              settings-ROUND-RETENTION-INTERVAL    format 6: durations in milliseconds; the highest round counts
 //!              intents/keys-REVISION-DIGEST-TOKEN   format 3: a process is about to store this state of the keys
 //!              intents/users-STAMP-DIGEST-TOKEN     the same for users and roles
 //! ```
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -65,6 +67,17 @@ pub struct Raise {
     pub to: i64,
 }
 
+/// The settings of a history's writer that must outlast its process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct StoredSettings {
+    /// Counts the changes of these settings within a history.
+    pub round: u32,
+    /// The retention period of a process that names none.
+    pub retention: Duration,
+    /// The time between two recovery points.
+    pub interval: Duration,
+}
+
 /// One fact about a history. Labels are written in their order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[expect(missing_docs, reason = "the table above explains them")]
@@ -80,6 +93,7 @@ pub enum Label {
         since: u64,
     },
     Start(i64),
+    Settings(StoredSettings),
     Intent(Intent),
 }
 
@@ -92,17 +106,17 @@ const BONDS: [(Bond, &str); 5] = [
 ];
 
 impl Label {
-    /// The contents of each label but an intent. Tools that copy buckets may drop empty objects.
+    /// The contents of the labels of format 2. Tools that copy buckets may drop empty objects.
     pub const TEXT: &str = "A label of a Raftery backup, format 2.\n";
 
     /// A claim that no process makes. It contests a directory, so that the next history begins in another one.
     pub const ABANDONED: Self = Self::Claim(0);
 
-    /// Returns the contents of this label. Intents are empty, because readers of format 2 ignore only empty objects.
+    /// Returns the contents of this label. Those of later formats are empty, because readers of format 2 ignore only empty objects.
     #[must_use]
     pub fn text(&self) -> &'static str {
         match self {
-            Self::Intent(_) => "",
+            Self::Settings(_) | Self::Intent(_) => "",
             _ => Self::TEXT,
         }
     }
@@ -131,6 +145,11 @@ impl Label {
                 since: since.parse().ok()?,
             },
             ("start", [revision]) => Self::Start(revision.parse().ok()?),
+            ("settings", [round, retention, interval]) => Self::Settings(StoredSettings {
+                round: round.parse().ok()?,
+                retention: Duration::from_millis(retention.parse().ok()?),
+                interval: Duration::from_millis(interval.parse().ok()?),
+            }),
             ("intents/keys" | "intents/users", [position, digest, token]) => Self::Intent(Intent {
                 subject: match word {
                     "intents/keys" => Subject::Keys,
@@ -169,6 +188,10 @@ impl fmt::Display for Label {
             Self::Seed(raise) => write!(f, "seed-{}-{}", raise.from.unwrap_or(0), raise.to),
             Self::Writer { lineage, since } => write!(f, "writer-{lineage:016x}-{since}"),
             Self::Start(revision) => write!(f, "start-{revision}"),
+            Self::Settings(it) => {
+                let (retention, interval) = (it.retention.as_millis(), it.interval.as_millis());
+                write!(f, "settings-{}-{retention}-{interval}", it.round)
+            }
             Self::Intent(intent) => write!(f, "{intent}"),
         }
     }
@@ -242,6 +265,7 @@ mod tests {
             "seed-0-1000000007",
             "writer-0000000000000000-9",
             "start-17",
+            "settings-2-604800000-10000",
             "intents/keys-0000000000000000017-00000000000000ff-0000000000000001",
             "intents/users-0000000000000000009-00000000000000ff-0000000000000001",
         ];

@@ -9,6 +9,7 @@
 //! | Which history does a restore read, and at which revision does its cluster begin? | `choice`, `raise` |
 //! | Which histories hold the past of a running cluster? | `ancestry` |
 //! | Which base must be stored, read or verified next? | `care` |
+//! | Which retention and encryption does a process take over from earlier ones? | `settings` |
 //! | What may be deleted? | `retention` |
 
 mod ancestry;
@@ -24,6 +25,7 @@ mod moment;
 pub mod name;
 mod raise;
 mod retention;
+mod settings;
 mod succession;
 
 #[cfg(test)]
@@ -36,7 +38,8 @@ pub use self::choice::Preference;
 pub use self::conflicts::Conflicts;
 pub use self::history::{BUMP, Flaw, History, Object, Span};
 pub use self::intent::{Intent, Standing, Subject};
-pub use self::label::{Bond, Label, Link, Owner, Raise};
+pub use self::label::{Bond, Label, Link, Owner, Raise, StoredSettings};
 pub use self::moment::Moment;
 pub use self::retention::Retention;
+pub use self::settings::Downgrade;
 pub use self::succession::{Cluster, Kinship, Plan, Start};

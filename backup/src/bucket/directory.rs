@@ -1,11 +1,11 @@
 //! A backup in a directory. An error in a history fails the listing; foreign files never do.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, DirEntry, File, Metadata};
+use std::fs::{self, DirBuilder, DirEntry, File, Metadata, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
@@ -19,6 +19,9 @@ use crate::name::{HistoryId, Name};
 
 /// A file is written as `NAME#NUMBER`, and then renamed. Version 0.9.0 has shorter numbers.
 const STAGE_DIGITS: usize = 20;
+const SETGID: u32 = 0o2000;
+const STICKY: u32 = 0o1000;
+const GROUP_WRITES: u32 = 0o020;
 
 /// Decides about a directory that doesn't exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -130,24 +133,41 @@ impl Directory {
         relative.to_string_lossy().into_owned()
     }
 
-    fn stage(&self, target: PathBuf) -> Result<Staged> {
+    /// Returns the permissions of new directories and files. The group gets access only if the root is set up for
+    /// sharing, as Kubernetes does for `fsGroup`. Existing files keep theirs, because nothing shows who reads them.
+    fn modes(&self) -> io::Result<(u32, u32)> {
         self.provide_root()?;
-        match fs::create_dir(target.with_file_name("")) {
+        let mode = self.root.metadata()?.mode();
+        let is_shared = mode & SETGID != 0 || mode & (STICKY | GROUP_WRITES) == GROUP_WRITES;
+        Ok(if is_shared {
+            (0o770, 0o660)
+        } else {
+            (0o700, 0o600)
+        })
+    }
+
+    fn stage(&self, target: PathBuf) -> Result<Staged> {
+        let (directory_mode, file_mode) = self.modes()?;
+        match (DirBuilder::new().mode(directory_mode)).create(target.with_file_name("")) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
             created => created.and_then(|()| File::open(&self.root)?.sync_all())?,
         }
         let (mut path, number) = (target.clone(), RandomState::new().hash_one(()));
         (path.as_mut_os_string()).push(format!("#{number:0STAGE_DIGITS$}"));
-        let file = File::create_new(&path)?;
+        let file = (OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(file_mode))
+        .open(&path)?;
         Ok(Staged { file, path, target })
     }
 
     /// An empty file is whole as soon as it exists, so it needs no staging.
     fn create_empty(&self, path: &Path) -> io::Result<()> {
-        self.provide_root()?;
+        let (directory_mode, file_mode) = self.modes()?;
         let parent = path.with_file_name("");
         if !parent.is_dir() {
-            fs::create_dir_all(&parent)?;
+            (DirBuilder::new().recursive(true).mode(directory_mode)).create(&parent)?;
             for above in parent
                 .ancestors()
                 .skip(1)
@@ -156,7 +176,12 @@ impl Directory {
                 File::open(above)?.sync_all()?;
             }
         }
-        File::create(path)?;
+        (OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(file_mode))
+        .open(path)?;
         File::open(parent)?.sync_all()
     }
 

@@ -46,14 +46,6 @@ pub(super) async fn write(
         "the cluster was restored from the history {id}, and may never have had its revision {revision}. To use that \
          data anyway, add --history {id}"
     );
-    let is_disordered =
-        matches!(moment, Moment::Time(time) if history.revision_by(time) > revision);
-    ensure!(
-        !reached.is_next_late() && !is_disordered,
-        "it has no exact times around {moment}, because it was behind the cluster or a clock went back. Its last \
-         certain write is revision {revision} at {}. Find the revision with `raftery history`, and use --revision",
-        reached.time
-    );
     Ok(Conclusion {
         revision,
         base_revision: reached.base_revision,

@@ -199,7 +199,8 @@ impl Sealing<'_> {
     /// Only a snapshot has the hashes of passwords.
     async fn current_users(&self, known: Option<Users>) -> Result<Users> {
         let stamp = self.source.auth_stamp().await?;
-        match known.or_else(|| stamp.map(|_| Users::default())) {
+        // Without a stamp, nothing shows whether the users have changed since the first snapshot.
+        match stamp.map(|_| known.unwrap_or_default()) {
             Some(users) if are_current(&users, stamp) => Ok(users),
             Some(_) | None => Ok(self
                 .source

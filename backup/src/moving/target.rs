@@ -15,7 +15,7 @@ use raftery_proto::imports::{self as pb, MoveRequest, MoveState, Position, Users
 use tonic::{Code, Status};
 
 use super::Plan;
-use crate::client::{Hash, LONG_CALL_TIMEOUT, Session, describe, is_denial};
+use crate::client::{Endpoint, Hash, LONG_CALL_TIMEOUT, Session, describe, is_denial};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A step with writes may need long on a slow link. Pings find a dead member sooner.
@@ -27,6 +27,7 @@ pub(super) struct Target {
     session: Session,
     pub(super) step_size: StepSize,
     source_id: Cell<u64>,
+    source_urls: Vec<String>,
     /// The last answer.
     state: RefCell<MoveState>,
     /// Set before a Hold is sent, so that a failure afterwards takes the fence back.
@@ -43,6 +44,7 @@ impl Target {
             session,
             step_size: StepSize::default(),
             source_id: Cell::new(state.source_id),
+            source_urls: plan.source.all.iter().map(Endpoint::name).collect(),
             has_held: Cell::new(matches!(state.phase(), Phase::Holding | Phase::Sealed)),
             is_unsealed: Cell::new(false),
             state: RefCell::new(state),
@@ -148,6 +150,7 @@ impl Target {
             after,
             leases: leases.len() as u32,
             users: Some(users),
+            source_urls: self.source_urls.clone(),
         };
         self.step(attempt, Step::Seal(seal), |state| {
             state.phase() == Phase::Sealed && state.attempt == attempt

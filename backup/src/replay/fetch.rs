@@ -45,8 +45,6 @@ pub(crate) struct Fetched {
     pub(crate) time: Timestamp,
     /// The cluster's compact revision at the moment, as far as the changes show it.
     pub(super) compact_revision: i64,
-    /// The next revision arrived after the moment, but may have been written before it.
-    pub(crate) is_next_late: bool,
 }
 
 /// A summary of the revisions after a base.
@@ -113,7 +111,7 @@ pub(crate) async fn fetch(
         added_keys: 0,
     };
     let mut collector = collect(bucket, place, history, base.object, moment, changes).await?;
-    let (revision, is_next_late) = (collector.revision, collector.is_next_late());
+    let revision = collector.revision;
     if let Some((_, point)) = history
         .points()
         .filter(|(at, _)| *at == revision && collector.next.is_none())
@@ -145,7 +143,6 @@ pub(crate) async fn fetch(
         revision,
         time: collector.time,
         compact_revision: collector.compact_revision.min(revision),
-        is_next_late,
         selection: None,
     })
 }
@@ -204,6 +201,7 @@ pub(crate) async fn collect<P: Pieces>(
         !matches!(moment, Moment::Revision(wanted) if wanted != revision),
         "the changes end at revision {revision}"
     );
+    collector.check_time(history)?;
     Ok(collector)
 }
 
@@ -303,9 +301,23 @@ impl Pieces for Changes {
 }
 
 impl<P: Pieces> Collector<P> {
-    /// Returns true if the next revision arrived after the moment, but may have been written before it.
-    pub(crate) fn is_next_late(&self) -> bool {
-        matches!(self.moment, Moment::Time(_)) && self.next.is_some_and(|(_, is_late)| is_late)
+    /// Fails if the moment is a time, and a revision that was left out may have been written before it.
+    fn check_time(&self, history: &History) -> Result<()> {
+        let (Moment::Time(time), revision) = (self.moment, self.revision) else {
+            return Ok(());
+        };
+        let is_next_late = self.next.is_some_and(|(_, is_late)| is_late)
+            && !(history.points()).any(|(at, point)| at <= revision && point.time >= time);
+        ensure!(
+            !is_next_late && history.revision_by(time) <= revision,
+            "it has no exact times around {}, because it was behind the cluster or a clock went back. Its last \
+             certain write is revision {revision} at {}, and it continues to revision {}. Choose among these with \
+             --revision; `raftery history` shows what they changed",
+            self.moment,
+            self.time,
+            history.highest_revision()
+        );
+        Ok(())
     }
 
     fn add(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Lists the bucket when the retention is due, and when somebody else may have changed it.
+//! Stores the retention. Lists the bucket when the retention is due, and when somebody else may have changed it.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -19,12 +19,22 @@ const TIDY_PERIOD_MAX: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn run(recording: &Recording<'_>) -> Infallible {
     let job = recording.job;
-    let tidy_period = (job.settings.retention / 4).min(TIDY_PERIOD_MAX);
+    let tidy_period = (recording.retention / 4).min(TIDY_PERIOD_MAX);
     let period = (job.settings.interval * INTERVALS_PER_LOOK)
         .min(LOOK_PERIOD_MAX)
         .min(tidy_period);
     let (mut directories, mut listed_at) = (None, Instant::now());
+    let retention = humantime::format_duration(recording.retention);
+    (job.place).note(&format!("The retention period is {retention}"));
+    let mut unstored =
+        (recording.history()).settings_label(recording.retention, job.settings.interval);
     loop {
+        // The uploader reports a destination that takes no writes. The retention below must still make room there.
+        if let Some(label) = &unstored
+            && job.bucket.put_label(recording.id, label).await.is_ok()
+        {
+            unstored = None;
+        }
         sleep(period).await;
         let look = async {
             let present = job.bucket.directories().await?;

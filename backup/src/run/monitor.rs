@@ -14,6 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use raftery_config::{shell_path, shell_quote};
 use raftery_status::{BackupFork, BackupPhase, BackupReport};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -62,6 +63,7 @@ struct Facts {
     failing: BTreeMap<Task, String>,
     receipt: Option<Receipt>,
     forks: Vec<String>,
+    downgrade: Option<String>,
     wrong_clock: Option<String>,
     /// This process has read the chain that leads to the stored revision.
     is_readable: bool,
@@ -233,6 +235,10 @@ impl Monitor {
         history: &History,
     ) {
         let (rivals, first) = (catalog.rivals(history), history.lowest_revision());
+        let quoted = match url.starts_with('.') {
+            true => shell_path(url.as_ref()),
+            false => shell_quote(url),
+        };
         let describe = |other: &&History| match other
             .owner()
             .filter(|it| Some(*it) != history.owner())
@@ -244,7 +250,7 @@ impl Monitor {
             None => format!(
                 "the history {} reaches revision {}, and this cluster doesn't continue it: its own history begins at revision {first}. \
          Both are kept. To get the other data, restore with --history {0}. To keep this cluster's data, run \
-         `raftery backup choose {url} --history={}`",
+         `raftery backup choose {quoted} --history={}`",
                 other.id,
                 other.highest_revision(),
                 history.id
@@ -260,6 +266,13 @@ impl Monitor {
             revision: it.highest_revision(),
             cluster_revision: first,
         });
+    }
+
+    pub(super) fn show_downgrade(&self, place: &Workplace, fault: Option<String>) {
+        let before = std::mem::replace(&mut self.facts().downgrade, fault.clone());
+        if let (None, Some(fault)) = (before, fault) {
+            place.note(&format!("Warning: {fault}"));
+        }
     }
 
     /// Takes this process's newest point, as the store has listed it.
@@ -295,6 +308,7 @@ impl Monitor {
         let mut facts = self.facts();
         facts.flaws.clear();
         facts.forks.clear();
+        facts.downgrade = None;
         facts.status = Status {
             phase: facts.status.phase,
             order: facts.status.order.take(),
@@ -344,6 +358,7 @@ impl Facts {
             .failing
             .values()
             .chain(&self.forks)
+            .chain(&self.downgrade)
             .chain(&self.wrong_clock)
             .chain(&self.flaws)
             .chain(&self.damage);

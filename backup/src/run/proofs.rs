@@ -132,6 +132,8 @@ async fn try_restore(job: &Job<'_>, order: &Order) -> Result<Proof> {
         moment: named.unwrap_or(Moment::Latest),
         keeps_revision: false,
         accepts_mismatch: false,
+        may_start_empty: false,
+        is_only_own: false,
     };
     let (place, warnings) = reporting(job, "Test restore")?;
     let (restored, bytes) = restore::on_trial(job.bucket, &place, choice).await?;

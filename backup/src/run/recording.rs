@@ -55,6 +55,8 @@ pub(super) struct Recording<'a> {
     pub(super) id: HistoryId,
     /// As it was at the start.
     pub(super) cluster: Cluster,
+    /// As it was at the start.
+    pub(super) retention: Duration,
     /// Keeps the retention from deleting a chain while it is read.
     pub(super) old_objects: Mutex<()>,
     pub(super) queue: RefCell<Queue>,
@@ -118,6 +120,34 @@ impl<'a> Job<'a> {
         self.store_time.get().1.elapsed()
     }
 
+    /// Returns the user's retention, or else that of the backup.
+    pub(super) fn retention(&self, catalog: &Catalog, history: &History) -> Duration {
+        (self.settings.retention).unwrap_or_else(|| catalog.retention_of(history))
+    }
+
+    /// Returns a fault if this process would continue an encrypted backup in plaintext without the user's consent. Also
+    /// returns whether the cluster is backed up that way already.
+    pub(super) fn downgrade(&self, catalog: &Catalog, id: HistoryId) -> Option<(String, bool)> {
+        if self.bucket.keys.encrypts() || self.settings.allows_plaintext {
+            return None;
+        }
+        let found = catalog.downgrade_by(id)?;
+        let verb = if found.has_begun { "is" } else { "would be" };
+        let fault = format!(
+            "the history {} is encrypted, but the newer data {verb} stored in plaintext. Name the key in --key-file, \
+             or accept that with --allow-plaintext",
+            found.encrypted
+        );
+        Some((fault, found.has_begun))
+    }
+
+    /// Shows the faults that only a person's choice ends.
+    fn show_choices(&self, catalog: &Catalog, history: &History) {
+        let (monitor, downgrade) = (self.monitor, self.downgrade(catalog, history.id));
+        monitor.show_rivals(self.place, self.bucket.url(), catalog, history);
+        monitor.show_downgrade(self.place, downgrade.map(|(fault, _)| fault));
+    }
+
     /// Shows the result of an attempt. Passes an error on only if it ends the process.
     pub(super) fn outcome<T>(&self, task: Task, result: Result<T>) -> Result<Option<T>> {
         if !self.settings.keeps_trying && !self.has_uploaded.get() {
@@ -154,10 +184,10 @@ impl<'a> Recording<'a> {
             ),
         };
         job.monitor.show_history(&history);
-        job.monitor
-            .show_rivals(job.place, job.bucket.url(), catalog, &history);
+        job.show_choices(catalog, &history);
         Self {
             cluster,
+            retention: job.retention(catalog, &history),
             old_objects: Mutex::default(),
             listing: Mutex::default(),
             care: RefCell::default(),
@@ -338,8 +368,7 @@ impl<'a> Recording<'a> {
             )
         })?;
         job.monitor.show_size(&catalog);
-        job.monitor
-            .show_rivals(job.place, job.bucket.url(), &catalog, &listed);
+        job.show_choices(&catalog, &listed);
         job.monitor
             .show_clock(listed.objects.iter().find(|it| Some(it.name) == point));
         if catalog

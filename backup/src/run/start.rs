@@ -98,6 +98,9 @@ pub(super) async fn find<'a>(
         };
         known.insert(history.id, kinship);
     };
+    if let Some((fault, false)) = job.downgrade(&catalog, plan.id) {
+        bail!(fault);
+    }
     let head = heads.get(&plan.id).copied();
     let start = catalog.directory(plan.id).and_then(History::start);
     if head.is_none() && start.is_some_and(|it| broken.contains(&(plan.id, it))) {
@@ -175,10 +178,6 @@ async fn carry_out<'a>(
             "Beginning the history {id} at revision {revision}{parent}"
         ));
         job.monitor.count_history();
-        let mut objects = catalog.histories.iter().flat_map(|it| &it.objects);
-        if !job.bucket.keys.encrypts() && objects.any(|it| it.name.is_encrypted) {
-            job.place.note("Warning: earlier histories are encrypted, but this one isn't. To encrypt it, name a key in --key-file");
-        }
         Outset::Beginning(revision)
     };
     Ok(Some(Recording::new(

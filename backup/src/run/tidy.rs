@@ -16,17 +16,18 @@ const UPLOAD_IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// Returns true if the listing may be out of date afterwards. A failure only shows in the monitor.
 pub(super) async fn tidy(job: &Job<'_>, catalog: &Catalog, tended: HistoryId, care: &Care) -> bool {
-    if job.monitor.order().is_some() {
+    let (None, Some(history)) = (job.monitor.order(), catalog.directory(tended)) else {
         return false;
-    }
+    };
     let retention = Retention {
-        period: job.settings.retention,
+        period: job.retention(catalog, history),
         base_interval: job.settings.base_interval,
         unchanged_for: job.unchanged_for(catalog),
     };
     let expired = catalog.expired(tended, care, retention);
     let deleted = job.bucket.delete(job.place, &expired).await;
-    let results = [deleted, remove_leftovers(job, catalog, tended).await];
+    let removed = remove_leftovers(job, catalog, tended, retention.period).await;
+    let results = [deleted, removed];
     // Locked objects go when their lock has ended.
     let error = results
         .into_iter()
@@ -37,11 +38,13 @@ pub(super) async fn tidy(job: &Job<'_>, catalog: &Catalog, tended: HistoryId, ca
     !expired.is_empty()
 }
 
-async fn remove_leftovers(job: &Job<'_>, catalog: &Catalog, tended: HistoryId) -> Result<()> {
-    let idle_for = job
-        .settings
-        .retention
-        .clamp(UPLOAD_IDLE_MIN, UPLOAD_IDLE_MAX);
+async fn remove_leftovers(
+    job: &Job<'_>,
+    catalog: &Catalog,
+    tended: HistoryId,
+    retention: Duration,
+) -> Result<()> {
+    let idle_for = retention.clamp(UPLOAD_IDLE_MIN, UPLOAD_IDLE_MAX);
     let owner = catalog.directory(tended).and_then(|it| it.owner());
     for history in catalog.directories().filter(|it| it.owner() == owner) {
         job.bucket.remove_unfinished(history.id, idle_for).await?;

@@ -96,7 +96,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   raftery backup wait s3://backups/demo    is useful before a risky change
-  raftery backup wait ./backup --revision 4711 --restorable --timeout 5m")]
+  raftery backup wait ./backup --revision 4711 --timeout 5m")]
     Wait(WaitArgs),
     /// Restores a backup into a snapshot file or into a new cluster.
     ///
@@ -154,9 +154,10 @@ pub(crate) struct RunArgs {
     /// the recovery point objective (RPO).
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration("10ms", "1d"))]
     pub(crate) interval: Duration,
-    /// The retention period, which is how far back you can restore, such as 168h or 7d.
-    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = duration("1s", "36500d"))]
-    pub(crate) retention: Duration,
+    /// The retention period, which is how far back you can restore, such as 168h or 7d. The backup
+    /// stores it [default: the stored period, or 168h for a new backup].
+    #[arg(long, value_name = "DURATION", value_parser = duration("1s", "36500d"))]
+    pub(crate) retention: Option<Duration>,
     /// The interval between base backups. A base backup is a full snapshot.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration("1s", "365d"))]
     pub(crate) base_interval: Duration,
@@ -171,6 +172,9 @@ pub(crate) struct RunArgs {
     /// Later failures are always retried.
     #[arg(long)]
     pub(crate) keep_trying: bool,
+    /// Without --key-file, store unencrypted data although earlier histories are encrypted.
+    #[arg(long, env = "RAFTERY_BACKUP_ALLOW_PLAINTEXT")]
+    pub(crate) allow_plaintext: bool,
     #[command(flatten)]
     pub(crate) whose: OwnerArgs,
     #[command(flatten)]
@@ -239,13 +243,13 @@ pub(crate) struct VerifyArgs {
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     pub(crate) location: LocationArgs,
-    /// Wait until the backup contains the writes up to this revision.
+    /// Wait until this revision can be restored. Exit with 1 at once if it precedes the first base
+    /// backup.
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
-    /// Exit with 1 if the backup contains these writes but can never restore exactly this revision,
-    /// because it precedes a base backup. Without this flag, that is only a warning.
-    #[arg(long, requires = "revision")]
-    pub(crate) restorable: bool,
+    /// Has no effect.
+    #[arg(long, hide = true, requires = "revision")]
+    restorable: bool,
     /// Exit with 1 if the backup has not caught up within this timeout.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration("10ms", "365d"))]
     pub(crate) timeout: Duration,
@@ -283,13 +287,17 @@ pub(crate) struct RestoreArgs {
     /// can read the file.
     #[arg(
         short, long, value_name = "FILE", value_parser = snapshot_file,
-        conflicts_with_all = ["start_empty", "listen", "namespace", "context", "kubeconfig"]
+        conflicts_with_all = ["start_empty", "only_own", "listen", "namespace", "context", "kubeconfig"]
     )]
     pub(crate) output: Option<PathBuf>,
     /// If the URL contains no objects, let the cluster start serving clients without data. This
     /// flag has no effect with --revision, --time or --history.
     #[arg(long)]
     pub(crate) start_empty: bool,
+    /// Restore only a history of --owner, and treat those of other owners as no backup. Unless
+    /// --history names the history, first wait until no cluster writes it any more.
+    #[arg(long, requires = "listen")]
+    pub(crate) only_own: bool,
     #[command(flatten)]
     pub(crate) whose: OwnerArgs,
     /// Retry after failures, serve /status at HOST:PORT or :PORT, and keep running until SIGTERM.

@@ -31,8 +31,13 @@ Examples:
 pub(crate) struct MoveArgs {
     /// The client URLs of all etcd members, separated by commas. Use each member's own address, not
     /// one that the switch command redirects. A URL without a scheme uses TLS if a CA or a
-    /// certificate is set.
-    #[arg(long, value_name = "URL,…", required = true, value_delimiter = ',')]
+    /// certificate is set. The new cluster stores these URLs, so --finish does not need them.
+    #[arg(
+        long,
+        value_name = "URL,…",
+        required_unless_present = "finish",
+        value_delimiter = ','
+    )]
     pub(crate) from: Vec<String>,
     /// The client URLs of members of the new cluster, separated by commas.
     #[arg(long, value_name = "URL,…", required = true, value_delimiter = ',')]

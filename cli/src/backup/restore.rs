@@ -6,8 +6,8 @@ use std::rc::Rc;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_backup::catalog::Moment;
 use raftery_backup::client::{Purpose, Session};
-use raftery_backup::restore::{self, Choice, Outcome, Restored};
-use raftery_backup::run::{Monitor, restore_own_until_done};
+use raftery_backup::restore::{self, Activity, Choice, Outcome, Restored};
+use raftery_backup::run::{Monitor, restore_until_done};
 use raftery_backup::{Bucket, IfAbsent};
 
 use super::shared;
@@ -50,6 +50,8 @@ fn choice(args: &RestoreArgs) -> Choice {
         moment: named.unwrap_or(Moment::Latest),
         keeps_revision: args.keep_revision,
         accepts_mismatch: args.accept_mismatch,
+        may_start_empty: args.start_empty,
+        is_only_own: args.only_own,
     }
 }
 
@@ -121,7 +123,14 @@ async fn into_cluster(args: &RestoreArgs, files: &FileArgs, bucket: &Bucket) -> 
         let outcome = Progress::during(async |progress| {
             let (place, cluster, source, own) = prepare(progress).await?;
             let bucket = restore::preferred(&source, own.as_ref(), &place, choice(args)).await?;
-            restore::into_cluster(bucket, &place, choice(args), &cluster, args.start_empty).await
+            restore::into_cluster(
+                bucket,
+                &place,
+                choice(args),
+                &cluster,
+                &mut Activity::default(),
+            )
+            .await
         });
         // As text, even a closed pipe is a failure.
         return match outcome.await.map_err(|error| anyhow!("{error:#}"))? {
@@ -136,13 +145,12 @@ async fn into_cluster(args: &RestoreArgs, files: &FileArgs, bucket: &Bucket) -> 
         let (place, cluster, source, own) = prepare(progress).await?;
         let (monitor, stop) = (Monitor::default(), signals::next()?);
         let work = async {
-            let restoring = restore_own_until_done(
+            let restoring = restore_until_done(
                 &source,
                 own.as_ref(),
                 &place,
                 choice(args),
                 &cluster,
-                args.start_empty,
                 &monitor,
             );
             let outcome = signals::cancelling(async { Ok(restoring.await) }).await?;

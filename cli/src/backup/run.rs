@@ -25,6 +25,7 @@ pub(super) async fn run(args: RunArgs, files: &FileArgs) -> Result<()> {
         base_interval: args.base_interval,
         base_bytes: args.base_bytes,
         keeps_trying: args.keep_trying,
+        allows_plaintext: args.allow_plaintext,
     };
     let result = Progress::logging(async move |progress| {
         let place = progress.workplace(files.scratch_dir.as_deref())?;

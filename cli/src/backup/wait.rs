@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use raftery_backup::catalog::{BUMP, Bond, Catalog, History, Label, Moment, Raise};
+use raftery_backup::catalog::{Bond, Catalog, History, Moment};
 use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
 
@@ -24,7 +24,8 @@ pub(super) async fn run(args: &WaitArgs) -> Result<()> {
         let limit = format!("--timeout={}ms", args.timeout.as_millis());
         let mut words = vec!["wait".to_owned(), limit];
         words.extend(args.revision.map(|it| format!("--revision={it}")));
-        words.extend(args.restorable.then(|| "--restorable".to_owned()));
+        // A pod of release 0.12.0 would otherwise succeed for a revision that it cannot restore.
+        words.extend(args.revision.map(|_| "--restorable".to_owned()));
         words.extend(args.whose.owner.iter().map(|it| format!("--owner={it}")));
         return backup_pod::run(&args.location, "wait for", &words, args.timeout).await;
     }
@@ -61,7 +62,6 @@ async fn poll(args: &WaitArgs, progress: &Progress, last_seen: &mut String) -> R
                     args,
                     start,
                     too_early.get_or_insert_with(|| from_the_future(&catalog)),
-                    progress,
                 )? {
                     Some(summary) => return Ok(summary),
                     None if catalog.histories.is_empty() => "There is no backup".to_owned(),
@@ -94,7 +94,6 @@ fn success(
     args: &WaitArgs,
     start: Timestamp,
     too_early: &BTreeSet<Name>,
-    progress: &Progress,
 ) -> Result<Option<String>> {
     let owner = args.whose.owner.as_ref();
     let is_own = |it: &&History| owner.is_none() || it.owner().is_none_or(|it| Some(it) == owner);
@@ -127,40 +126,34 @@ fn success(
         let point = history.recovery_point().filter(|point| *point > start);
         return Ok(point.map(|point| format!("The backup has all writes before {point}.")));
     };
-    let holder = |revision| {
+    let is_restorable = |revision| {
         let moment = Moment::Revision(revision);
-        match history.base_for(moment) {
-            Some(_) => Some(&history),
-            None if revision < history.highest_revision() => {
-                catalog.choose_for(owner, None, moment).ok()
-            }
-            None => None,
-        }
+        history.base_for(moment).is_some()
+            || (revision < history.highest_revision()
+                && catalog.choose_for(owner, None, moment).is_ok())
     };
-    if holder(revision).is_some() {
+    if is_restorable(revision) {
         return Ok(Some(format!("Revision {revision} can be restored.")));
     }
     // Changes that are missing within a history may still arrive, but none arrive before its first base backup.
+    let may_arrive = |it: &History| {
+        it.bases().any(|(base, _)| base <= revision) && revision <= it.highest_revision()
+    };
+    if catalog.histories.iter().any(may_arrive) {
+        return Ok(None);
+    }
     let firsts = catalog.histories.iter().filter_map(|it| it.bases().next());
     let next = firsts
         .map(|(base, _)| base)
-        .filter(|base| holder(*base).is_some_and(|it| includes_earlier(it, *base, revision)))
+        .filter(|base| revision < *base && is_restorable(*base))
         .min();
     let Some(base) = next else {
         return Ok(None);
     };
-    let never =
-        format!("revision {revision} can never be restored, because it precedes a base backup");
-    if args.restorable {
-        bail!("{never}; the next revision that can be restored is {base}");
-    }
-    progress.note(&format!(
-        "Warning: {never}. To exit with 1 in this case, add --restorable."
-    ));
-    Ok(Some(format!(
-        "The backup contains the writes up to revision {revision}. That revision precedes a base backup, so \
-         the next revision that can be restored is {base}."
-    )))
+    bail!(
+        "revision {revision} can never be restored, because it precedes a base backup; the next revision that can be \
+         restored is {base}. To wait only for the writes, omit --revision"
+    )
 }
 
 /// Returns true if two processes of one cluster seem to have written these histories at the same time. That needs no
@@ -171,15 +164,4 @@ fn are_twins(older: &History, newer: &History) -> bool {
         link.bond != Bond::Fork && (link.history == older.id || Some(link.history) == parent)
     });
     is_related && older.lineage().is_some() && older.lineage() == newer.lineage()
-}
-
-/// Returns true if the base backup of revision `base` includes the write of an earlier `revision`. It lacks the writes
-/// that a restore has discarded, although the restore has raised the cluster's revision above theirs.
-fn includes_earlier(history: &History, base: i64, revision: i64) -> bool {
-    let restored = history.labels.iter().find_map(|label| match *label {
-        Label::Seed(Raise { from, to }) if revision < to => from,
-        _ => None,
-    });
-    // Without a label, only the distance shows a restore.
-    revision < base && restored.map_or(base - revision < BUMP / 2, |it| revision <= it)
 }

@@ -154,30 +154,16 @@ async fn waiting_ends_when_the_backup_has_the_writes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_later_base_backup_ends_the_wait_for_a_revision() -> Result<()> {
+async fn a_later_base_backup_fails_the_wait_for_a_revision() -> Result<()> {
     let dir = directory()?;
-    let wait = async |revision: i64, timeout: &str| {
-        let line = format!("backup wait ./b --revision {revision} --timeout {timeout}");
-        run(&dir, &line).await
-    };
-    let check = async |contained: i64, base: i64, lost: i64| {
-        let summary = printed(wait(contained, "10s").await?)?;
-        let expected = format!("can be restored is {base}.");
-        assert!(summary.contains(&expected), "{summary}");
-        let error = complaint(wait(lost, "100ms").await?)?;
-        assert!(error.contains("after 100ms"), "{error}");
-        anyhow::Ok(())
-    };
     // The second history began with a restore of revision 6, so it lacks revision 7 despite its higher revisions.
-    check(1, 2, 7).await?;
-    let backup = dir.path().join("b");
-    fs::remove_dir_all(backup.join(FIRST))?;
-    fs::write(backup.join(SECOND).join("seed-6-1000000006"), "")?;
-    check(6, 1_000_000_006, 7).await?;
-    // A restore with a small bump is known only by its label.
-    fs::remove_file(backup.join(SECOND).join("seed-6-1000000006"))?;
-    fs::write(backup.join(SECOND).join("seed-1000000000-1000000004"), "")?;
-    check(1_000_000_005, 1_000_000_006, 1_000_000_001).await
+    for (revision, next) in [(1, 2), (7, 1_000_000_006)] {
+        let line = format!("backup wait ./b --revision {revision} --timeout 1h");
+        let error = complaint(run(&dir, &line).await?)?;
+        let expected = format!("can be restored is {next}. To wait only for the writes, omit");
+        assert!(error.contains(&expected), "{error}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -106,6 +106,9 @@ const LAYOUT_WITH_QUOTAS: u8 = 13;
 /// The first byte of a state that has adopted a stage, which needs [`ClusterVersion::STAGES`]. The index of that entry
 /// follows, and then the rest of the state in one of the other layouts.
 const LAYOUT_WITH_ADOPTION: u8 = 14;
+/// The first byte while a move has named the URLs of its source, which needs [`ClusterVersion::STORES_SOURCE_URLS`].
+/// They follow, and then the rest of the state in one of the other layouts.
+const LAYOUT_WITH_SOURCE_URLS: u8 = 15;
 const ENDED_LINEAGES_MAX: usize = 64;
 
 /// A change of [`ClusterState`] by one log entry.
@@ -125,6 +128,10 @@ impl ClusterState {
     pub fn encode(&self) -> Result<Bytes, CommandError> {
         let rest = self.encode_without_quotas()?;
         let mut bytes = Vec::new();
+        if let urls @ [_, ..] = self.source_urls() {
+            bytes = postcard::to_extend(&(LAYOUT_WITH_SOURCE_URLS, urls), bytes)
+                .map_err(CommandError::Command)?;
+        }
         if let at @ Some(_) = self.adopted_at() {
             bytes = postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), bytes)
                 .map_err(CommandError::Command)?;
@@ -163,6 +170,10 @@ impl ClusterState {
     /// # Errors
     /// If a newer build wrote the state.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
+        let (source_urls, bytes) = match bytes.strip_prefix(&[LAYOUT_WITH_SOURCE_URLS]) {
+            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            None => (Vec::new(), bytes),
+        };
         let (adopted_at, bytes) = match bytes.strip_prefix(&[LAYOUT_WITH_ADOPTION]) {
             Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
             None => (None, bytes),
@@ -173,7 +184,7 @@ impl ClusterState {
         };
         let mut state = Self::decode_without_quotas(rest)?;
         if let Some(import) = &mut state.origin.import {
-            import.adopted_at = adopted_at;
+            (import.adopted_at, import.source_urls) = (adopted_at, source_urls);
         }
         Ok(Self {
             quota_rules,
@@ -250,6 +261,12 @@ impl ClusterState {
     #[must_use]
     pub fn live_move(&self) -> Option<&Move> {
         self.origin.import.as_ref()?.live_move.as_ref()
+    }
+
+    /// Returns the URLs that the present attempt of a move has named.
+    #[must_use]
+    pub fn source_urls(&self) -> &[String] {
+        (self.origin.import.as_ref()).map_or(&[], |it| &it.source_urls)
     }
 
     /// Returns true if clients' requests wait for the end of a move.

@@ -60,6 +60,8 @@ impl ClusterVersion {
     pub const STAGES: Self = Self(10);
     /// From this version on, a member fetches damaged values from its peers.
     pub const REPAIRS_VALUES: Self = Self(11);
+    /// From this version on, the target of a move stores the URLs of its source.
+    pub const STORES_SOURCE_URLS: Self = Self(11);
     /// The highest version that this build supports.
     pub const HIGHEST: Self = Self(11);
 }

@@ -564,6 +564,7 @@ pub fn adds_data(data: &[u8]) -> bool {
             MoveStep::Leases { .. } => true,
             MoveStep::Begin
             | MoveStep::Hold
+            | MoveStep::SourceUrls { .. }
             | MoveStep::Seal { .. }
             | MoveStep::Finish { .. }
             | MoveStep::Cancel => false,

@@ -121,6 +121,9 @@ pub struct Import {
     /// The entry that has adopted a stage. [`crate::ClusterState::encode`] writes it.
     #[serde(skip)]
     pub adopted_at: Option<LogIndex>,
+    /// The URLs that the present attempt of a move has named. [`crate::ClusterState::encode`] writes them.
+    #[serde(skip)]
+    pub source_urls: Vec<String>,
 }
 
 /// Why a step was refused.
@@ -473,6 +476,7 @@ impl Import {
             MoveStep::Begin | MoveStep::Writes { .. } => {}
             MoveStep::Hold | MoveStep::Cancel => {
                 self.leases.clear();
+                self.source_urls.clear();
                 begun.attempt += 1;
                 begun.phase = match step {
                     MoveStep::Hold => MovePhase::Holding,
@@ -480,6 +484,7 @@ impl Import {
                 };
             }
             MoveStep::Leases { leases, .. } => self.leases.extend(leases),
+            MoveStep::SourceUrls { urls, .. } => self.source_urls = urls,
             MoveStep::Seal {
                 missing_leases,
                 users,
@@ -491,6 +496,7 @@ impl Import {
                 };
             }
             MoveStep::Finish { key, .. } => {
+                self.source_urls.clear();
                 return Some((std::mem::replace(&mut begun.phase, MovePhase::Copying), key));
             }
         }

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::{TokenKey, UserTable};
 
+/// Each checkpoint has the URLs of the source until the attempt ends.
+const SOURCE_URLS_BYTES_MAX: usize = 64 << 10;
+
 /// A step of a move. Log entries contain it, so new variants go at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum MoveStep {
@@ -60,6 +63,13 @@ pub enum MoveStep {
     },
     /// Ends an attempt.
     Cancel,
+    /// Names the members that must have stopped before the cluster opens. It precedes the seal.
+    SourceUrls {
+        /// The present attempt.
+        attempt: u64,
+        /// Their client URLs.
+        urls: Vec<String>,
+    },
 }
 
 /// The state of a move.
@@ -123,6 +133,10 @@ impl MoveStep {
             Self::Seal { missing_leases, .. } => {
                 (missing_leases.contains(&0)).then_some("it has an impossible lease")
             }
+            Self::SourceUrls { urls, .. } => {
+                let bytes: usize = urls.iter().map(|url| url.len() + 1).sum();
+                (bytes > SOURCE_URLS_BYTES_MAX).then_some("the URLs of its members are too long")
+            }
             Self::Begin | Self::Hold | Self::Finish { .. } | Self::Cancel => None,
         }
     }
@@ -137,7 +151,9 @@ impl Move {
         match step {
             MoveStep::Begin | MoveStep::Hold | MoveStep::Cancel => true,
             MoveStep::Writes { after, .. } => !is_sealed && *after == position(store),
-            MoveStep::Leases { attempt, .. } => is_holding(attempt),
+            MoveStep::Leases { attempt, .. } | MoveStep::SourceUrls { attempt, .. } => {
+                is_holding(attempt)
+            }
             MoveStep::Seal { attempt, after, .. } => {
                 is_holding(attempt) && *after == position(store)
             }

@@ -207,6 +207,30 @@ fn each_phase_takes_only_its_own_steps() {
 }
 
 #[test]
+fn the_urls_of_the_source_last_as_long_as_their_attempt() {
+    let urls = vec!["http://etcd-1:2379".to_owned()];
+    let name = |urls: &[String]| MoveStep::SourceUrls {
+        attempt: 1,
+        urls: urls.to_vec(),
+    };
+    let stored = |member: &Member| {
+        let bytes = member.state.cluster.encode().unwrap();
+        let decoded = crate::ClusterState::decode(&bytes).unwrap();
+        decoded.source_urls().to_vec()
+    };
+    for end in [MoveStep::Cancel, MoveStep::Hold, finish(1)] {
+        let mut member = Member::copying();
+        for step in [MoveStep::Hold, name(&urls), seal(1, START, 0)] {
+            member.take(step).unwrap();
+        }
+        assert_eq!(member.take(name(&[])), REFUSED);
+        assert_eq!(stored(&member), urls);
+        member.take(end).unwrap();
+        assert!(stored(&member).is_empty());
+    }
+}
+
+#[test]
 fn no_step_of_an_ended_attempt_is_taken() {
     for (end, attempt) in [(MoveStep::Cancel, 3), (MoveStep::Hold, 2)] {
         let mut member = Member::copying();

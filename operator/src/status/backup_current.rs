@@ -372,7 +372,10 @@ fn describe_fork(
 pub(crate) fn with_fields(desired: &DesiredCluster, job: &BackupJob, error: &str) -> String {
     let words = Vec::from_iter(error.trim_end_matches('.').split_whitespace());
     let text = String::from_iter(words.join(" ").chars().take(ERROR_CHARS_MAX));
-    let text = text.replace("--key-file", "keySecretRef");
+    let text = text.replace("--key-file", "keySecretRef").replace(
+        "--allow-plaintext",
+        "the variable RAFTERY_BACKUP_ALLOW_PLAINTEXT=true in spec.backup.env",
+    );
     let fields = RESTORE_FIELDS
         .iter()
         .filter(|_| job.is_restore() && !desired.is_restoring());

@@ -285,6 +285,7 @@ async fn check_memory(running: &RunningMember, step: &ImportStep) -> Result<(), 
             MoveStep::Leases { .. } => true,
             MoveStep::Begin
             | MoveStep::Hold
+            | MoveStep::SourceUrls { .. }
             | MoveStep::Seal { .. }
             | MoveStep::Finish { .. }
             | MoveStep::Cancel => false,

@@ -18,6 +18,8 @@ const HOLD_MAX: Duration = Duration::from_secs(30);
 pub struct MoveState {
     /// `None` unless a move has begun.
     pub live_move: Option<Move>,
+    /// The URLs that the present attempt of the move has named.
+    pub source_urls: Vec<String>,
     /// `None` unless the import of a file has begun.
     pub source: Option<ImportSource>,
     /// Whether the cluster serves clients.
@@ -42,6 +44,7 @@ impl Handle {
         }
         Ok(MoveState {
             live_move: cluster.live_move().cloned(),
+            source_urls: cluster.source_urls().to_vec(),
             source: cluster.origin.import.as_ref().and_then(|it| it.source),
             is_open: cluster.settings.is_open,
             position: live_move::position(&state.store),
@@ -116,7 +119,10 @@ impl Handle {
             MoveStep::Hold => info!(source, "client requests wait until the migration finishes"),
             MoveStep::Cancel => info!(source, "the attempt to finish the migration was cancelled"),
             MoveStep::Finish { .. } => info!(source, "finishing the migration"),
-            MoveStep::Writes { .. } | MoveStep::Leases { .. } | MoveStep::Seal { .. } => {}
+            MoveStep::Writes { .. }
+            | MoveStep::Leases { .. }
+            | MoveStep::SourceUrls { .. }
+            | MoveStep::Seal { .. } => {}
         }
         Ok(())
     }

@@ -378,7 +378,11 @@ async fn wait_until_stored(demo: &RaftCluster, revision: i64) -> Result<()> {
     let mut exec = vec!["exec", "deployment/demo-backup", "--"];
     exec.extend(wait.split(' ').chain([VOLUME_URL, &revision]));
     wait::until("the revision is stored", READY_LIMIT, async || {
-        demo.kube.kubectl(&exec).await
+        match demo.kube.kubectl(&exec).await {
+            // The first base backup has the write.
+            Err(error) if format!("{error:#}").contains("precedes a base backup") => Ok(()),
+            result => result.map(drop),
+        }
     })
     .await?;
     Ok(())

@@ -6,6 +6,7 @@
 mod copies;
 mod current;
 mod damage;
+mod defaults;
 mod etcd;
 mod following;
 mod forks;

@@ -8,7 +8,7 @@ use raftery_replica::handle::{Handle, MoveState};
 use raftery_replica::identity::random_token_key;
 use raftery_replica::user_table;
 use raftery_state::live_move::{MovePhase, MoveStep};
-use raftery_state::{ImportSource, ImportStep};
+use raftery_state::{ClusterVersion, ImportSource, ImportStep};
 use tonic::Status;
 
 use super::{lease, write};
@@ -44,14 +44,21 @@ pub(super) async fn step(
             attempt,
             leases: leases.into_iter().map(lease).collect(),
         },
-        Some(Step::Seal(seal)) => MoveStep::Seal {
-            attempt,
-            after: position(seal.after),
-            leases: seal.leases,
-            missing_leases: Vec::new(),
-            users: user_table::from_etcd(seal.users.unwrap_or_default())
-                .map_err(RequestError::from)?,
-        },
+        Some(Step::Seal(seal)) => {
+            let urls = seal.source_urls;
+            if !urls.is_empty() && handle.cluster_version() >= ClusterVersion::STORES_SOURCE_URLS {
+                let step = MoveStep::SourceUrls { attempt, urls };
+                handle.import(ImportStep::Move { source_id, step }).await?;
+            }
+            MoveStep::Seal {
+                attempt,
+                after: position(seal.after),
+                leases: seal.leases,
+                missing_leases: Vec::new(),
+                users: user_table::from_etcd(seal.users.unwrap_or_default())
+                    .map_err(RequestError::from)?,
+            }
+        }
         Some(Step::Finish(pb::Finish {})) => MoveStep::Finish {
             attempt,
             key: random_token_key()?,
@@ -86,6 +93,7 @@ fn describe(handle: &Handle, state: &MoveState) -> pb::MoveState {
             revision: users.revision,
             ..pb::Users::default()
         }),
+        source_urls: state.source_urls.clone(),
         import: state.source.map(describe_source),
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::program::{Backup, Runner};
 use super::state::State;
-use super::{QUICK, TIMEOUT, put, single};
+use super::{QUICK, TIMEOUT, assert_refused, put, single};
 use crate::large_revisions::{KEYS, delete_all, fill, limited_member};
 use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::write_large;
@@ -172,7 +172,7 @@ async fn a_watch_that_is_given_up_ends_in_etcd() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_to_a_time_within_a_stall_warns() -> Outcome {
+async fn a_restore_to_a_time_within_a_stall_is_refused() -> Outcome {
     let (cluster, backup) = (single().await?, Backup::in_directory()?);
     let mut runner = backup.follow(&cluster, &[QUICK]).await?;
     runner.process.signal(Signal::STOP)?;
@@ -182,11 +182,9 @@ async fn a_restore_to_a_time_within_a_stall_warns() -> Outcome {
     let time = format!("--time={}", Timestamp::now());
     runner.process.signal(Signal::CONT)?;
     backup.wait().await?;
-    let (restored, _) = backup.restore(&[&time]).await?;
-    assert!(
-        restored.revision < revision && restored.notes.contains("wasn't following"),
-        "{restored:?}"
-    );
+    let last = format!("continues to revision {revision}.");
+    let texts = ["no exact times", "is revision 1 at", &last, "--revision"];
+    assert_refused(backup.restore(&[&time]).await, &texts);
     Ok(())
 }
 

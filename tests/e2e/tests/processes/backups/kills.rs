@@ -253,9 +253,14 @@ impl Restorer<'_> {
         };
         let keeps_revision = self.rng.bool();
         flags.extend(keeps_revision.then(|| "--keep-revision".to_owned()));
-        let (restored, state) = self
-            .restore(&Vec::from_iter(flags.iter().map(String::as_str)))
-            .await?;
+        let result = (self.restore(&Vec::from_iter(flags.iter().map(String::as_str)))).await;
+        let (restored, state) = match (result, moment) {
+            // No process was following the cluster at that time.
+            (Err(error), Moment::Time(_)) if error.to_string().contains("no exact times") => {
+                return Ok(());
+            }
+            (result, _) => result?,
+        };
         let case = || format!("{flags:?}: {restored:?}");
         let bump = restored.new_revision - restored.revision;
         ensure!(
@@ -351,9 +356,8 @@ impl Restorer<'_> {
                     "the users are too late: {:?}",
                     model.users[at]
                 );
-                let has_warned = restored.notes.contains("wasn't following");
                 ensure!(
-                    has_warned || !self.was_promised(next, restored, time - SLOWER_BY_MAX),
+                    !self.was_promised(next, restored, time - SLOWER_BY_MAX),
                     "a write is missing: {next:?}"
                 );
                 time

@@ -70,7 +70,7 @@ pub(super) struct Restored {
     pub(super) notes: String,
 }
 
-/// A process of `raftery backup run`.
+/// A process of `raftery backup run`, or of `restore --listen`.
 pub(super) struct Runner {
     pub(super) process: Process,
     address: String,
@@ -149,12 +149,17 @@ impl Backup {
 
     /// Starts `run`, and doesn't wait for it.
     pub(super) fn start(&self, cluster: &Cluster, flags: &[&str]) -> Result<Runner> {
+        self.listen("run", cluster, flags)
+    }
+
+    /// Starts a command that serves `/status`.
+    pub(super) fn listen(&self, verb: &str, cluster: &Cluster, flags: &[&str]) -> Result<Runner> {
         let address = format!("127.0.0.1:{}", free_port());
-        let mut command = self.command("run", Some(cluster))?;
+        let mut command = self.command(verb, Some(cluster))?;
         command.args(["--listen", &address]).args(flags);
         let log = self.path(&format!("{address}.log"));
         Ok(Runner {
-            process: Process::start("raftery backup run", &command, &log)?,
+            process: Process::start(&format!("raftery backup {verb}"), &command, &log)?,
             address,
         })
     }

@@ -24,11 +24,9 @@ async fn status_and_metrics_agree_with_the_bucket() -> Outcome {
         assert!(!notes.contains("Warning"), "{notes}");
     }
     let early = format!("--revision={}", first_base - 1);
-    let (_, notes) = backup.run("wait", None, &[&early]).await?;
     let never = format!("revision {} can never be restored", first_base - 1);
-    assert!(notes.contains(&format!("Warning: {never}")), "{notes}");
     // The test gives up long before this timeout.
-    let strict = [&early, "--restorable", "--timeout=1h"];
+    let strict = [&early, "--timeout=1h"];
     let next = format!("can be restored is {first_base}");
     assert_refused(backup.run("wait", None, &strict).await, &[&never, &next]);
 

@@ -106,8 +106,9 @@ async fn users_arrive_with_their_last_passwords() -> Outcome {
         ];
         // etcd 3.4 doesn't tell when users change.
         let (early, late) = change.split_at(if etcd.version == "3.4" { 3 } else { 0 });
+        let (mut mover, _) = tap.hold(&mut rig, Moment::Comparing).await?;
         administer(&rig, early).await?;
-        let (mut mover, _) = tap.hold(&mut rig, Moment::Holding).await?;
+        tap.advance(&mut mover, Moment::Holding).await?;
         administer(&rig, late).await?;
         tap.release();
         assert!(mover.ended(TIMEOUT).await?.success(), "{}", mover.output());

@@ -122,6 +122,31 @@ async fn a_mover_is_killed_before_its_switch_command() -> Outcome {
     Ok(trial.kill_twice(moment, Phase::Sealed, true).await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finish_checks_the_members_that_the_seal_names() -> Outcome {
+    let mut rig = Rig::plain(&Etcd::pinned()?, 3).await?;
+    let tap = Tap::insert(&mut rig).await?;
+    tap.hold(&mut rig, Moment::Sealed).await?.0.kill()?;
+    rig.target.nodes.iter_mut().try_for_each(Node::kill)?;
+    start_waiting(&mut rig.target).await?;
+    rig.to = rig.target.client_urls();
+    rig.etcd.nodes[0].kill()?;
+    let omitted = rig.from.split_off(1).join(", ");
+    let output = rig.run(&["--finish"], 1).await?;
+    assert!(
+        output.contains(&format!("{omitted} still accepts")),
+        "{output}"
+    );
+    assert_eq!(rig.state().await?.phase(), Phase::Sealed);
+
+    rig.etcd.nodes.iter_mut().try_for_each(Node::kill)?;
+    let mut finish = isolated(&environment::raftery()?);
+    finish.args(["move", "--finish", "--to", &rig.to.join(",")]);
+    process::run(&mut finish.into()).await?;
+    rig.target.nodes[0].serves(TIMEOUT).await?;
+    Ok(())
+}
+
 /// etcd goes on renewing the lease of one holder, while the other clients reach the target.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mover_is_killed_between_the_redirection_and_the_silence() -> Outcome {
@@ -240,7 +265,7 @@ async fn a_failing_switch_command_takes_the_fence_back() -> Outcome {
     ]);
     shell.arg(environment::raftery()?);
     let output = process::run(&mut shell.into()).await?;
-    let silent = format!("etcd does not respond at {}.", trial.rig.from[0]);
+    let silent = format!("etcd does not respond at {}", trial.rig.from[0]);
     assert!(output.contains(&silent), "{output}");
     trial.rig.restart_etcd().await?;
     let output = trial.rig.run(&["--finish"], 1).await?;
