@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile, NoCallbacks, Recipient};
 use anyhow::{Context, Result, anyhow, bail};
+use raftery_fs::Text;
 
 use crate::fault::Fault;
 use crate::name::Name;
 
 /// The fastest regular level: the process may share its cores with the cluster.
 const COMPRESSION_LEVEL: i32 = 1;
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_MIB_MAX: u64 = 1;
 
 /// The keys of a backup. The first one encrypts, and each may decrypt. The default has none.
 #[derive(Clone, Default)]
@@ -26,22 +27,15 @@ struct Identities {
 impl Keys {
     /// Reads a file as `age-keygen` writes it. No error shows its contents.
     pub fn load(path: &Path) -> Result<Self> {
-        let mut bytes = Vec::new();
-        let read = std::fs::File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-        let keys = read.map_err(Into::into).and_then(|_| Self::parse(&bytes));
+        let read = Text::read(path, FILE_MIB_MAX).map_err(Into::into);
+        let keys = read.and_then(|it| Self::parse(&it.text));
         keys.with_context(|| format!("cannot use the key file {}", path.display()))
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self> {
+    fn parse(text: &str) -> Result<Self> {
         const ADVICE: &str = "write a key with `age-keygen -o FILE`";
-        // Keys are ASCII. Without the other bytes, neither a byte order mark nor UTF-16 matters.
-        let text = String::from_iter(
-            bytes
-                .iter()
-                .filter(|byte| (1..128).contains(*byte))
-                .map(|byte| char::from(*byte)),
-        );
+        // PowerShell's `>>` appends UTF-16 without a byte order mark.
+        let text = text.replace('\0', "");
         let (mut first, mut all) = (None, Vec::new());
         for (number, line) in (1..).zip(
             text.replace("\r\n", "\n")
@@ -163,20 +157,20 @@ mod tests {
             Name::parse("0001-0000000000000001/point-000000000001-20270105T100000.000Z.zst.age")
                 .unwrap();
         let mut sealed = Vec::new();
-        Keys::parse(old.as_bytes())
+        Keys::parse(&old)
             .unwrap()
             .seal(&b"text"[..], &mut sealed)
             .unwrap();
         let text = format!("\u{feff}# für später\r\n {new} \r\n\r\n{old}");
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for file in [text.into_bytes(), utf16] {
-            let opened = Keys::parse(&file).unwrap().open(name, &sealed[..]).unwrap();
+            let opened = Keys::parse(&Text::decode(&file).text)
+                .unwrap()
+                .open(name, &sealed[..])
+                .unwrap();
             assert_eq!(io::read_to_string(opened).unwrap(), "text");
         }
-        let refusal = Keys::parse(new.as_bytes())
-            .unwrap()
-            .open(name, &sealed[..])
-            .err();
+        let refusal = Keys::parse(&new).unwrap().open(name, &sealed[..]).err();
         assert!(matches!(refusal, Some(Fault::WrongKey(_))));
     }
 
@@ -187,7 +181,7 @@ mod tests {
             ("#\nage1xyz", "line 2 is a public key"),
             ("hunter2", "line 1 is not an age secret key"),
         ] {
-            let error = Keys::parse(file.as_bytes()).err().unwrap().to_string();
+            let error = Keys::parse(file).err().unwrap().to_string();
             assert!(
                 error.contains(expected) && !error.contains("hunter2"),
                 "{error}"

@@ -9,7 +9,6 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use raftery_client::Selection;
-pub use raftery_import::quota_warning;
 use raftery_proto::imports::Source;
 use raftery_proto::imports::move_state::Phase;
 use serde::Serialize;
@@ -62,6 +61,9 @@ pub struct Restored {
     pub leases: u64,
     /// The number of users.
     pub users: u64,
+    /// Whether the cluster refuses writes, because the data exceeds its quota.
+    #[serde(skip)]
+    pub exceeds_quota: bool,
 }
 
 /// The result of [`into_cluster`].
@@ -197,10 +199,10 @@ pub async fn into_cluster(
     activity: &mut Activity,
 ) -> Result<Outcome> {
     place.wait("Connecting");
-    let (begun, quota_bytes) = match cluster.import_state().await? {
+    let begun = match cluster.import_state().await? {
         None => return Ok(Outcome::ServesAlready),
         Some(state) if state.phase() == Phase::Open => return Ok(Outcome::ServesAlready),
-        Some(state) if state.phase() == Phase::Waiting => (state.import, state.quota_bytes),
+        Some(state) if state.phase() == Phase::Waiting => state.import,
         Some(_) => {
             bail!("the cluster has begun a migration; repeat `raftery move`, or use a new cluster")
         }
@@ -240,8 +242,11 @@ pub async fn into_cluster(
             // The members may have all records already. Other data must not replace them.
             data.resume(bucket, begun).await?;
         }
-        let sent = data.send(cluster, quota_bytes).await?;
-        Ok(sent.map(|it| restored.with(it)))
+        let sent = data.send(cluster).await?;
+        Ok(sent.map(|(written, exceeds_quota)| Restored {
+            exceeds_quota,
+            ..restored.with(written)
+        }))
     };
     let sent = read_choice(bucket, place, &catalog, choice, begun, send).await?;
     sent.map(Outcome::Restored)
@@ -336,6 +341,7 @@ async fn read_choice<T>(
             keys: 0,
             leases: 0,
             users: 0,
+            exceeds_quota: false,
         };
         read(fetched, restored).await
     };

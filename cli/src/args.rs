@@ -212,14 +212,15 @@ Examples:
     ///
     /// The cluster must be waiting for an import. Create the RaftCluster with
     /// `spec.bootstrap.manual: {}`, or start the members with --wait-for-import. Keys keep their
-    /// revisions, history and leases, and users keep their passwords and roles. The command
+    /// revisions and leases, and users keep their passwords and roles. The cluster's revision is
+    /// bumped, so that watchers list their keys again. The command
     /// verifies the whole file first, and the cluster serves clients once it has all the data. If
     /// the import is interrupted, run the same command again to resume it.
     #[command(after_help = "\
 Examples:
   raftery import demo backup.db -n shop     imports into the RaftCluster demo
-  raftery import demo backup.db --bump-revision 1e9
-                                            makes watchers list again after an old backup
+  raftery import demo etcd.db --keep-revision
+                                            migrates with stopped clients
   raftery import /var/lib/etcd --endpoint https://node-1:2379 --cacert ca.crt --cert tls.crt --key tls.key")]
     Import(ImportArgs),
     /// Saves and inspects snapshots in etcd's format.
@@ -389,6 +390,11 @@ mod tests {
     fn ignored_and_insecure_flags_cause_a_warning() {
         for (line, expected) in [
             ("get k --dial-timeout 1s", ""),
+            ("backup run ./b --base-interval 10m", ""),
+            (
+                "backup run ./b --base-interval 10M",
+                "--base-interval means months",
+            ),
             ("get k --cluster demo", ""),
             ("playground --cluster demo", "--cluster has no effect"),
             ("--cluster demo completion bash", "--cluster has no effect"),

@@ -49,7 +49,7 @@ use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
 use self::screen::Screen;
-use crate::args::{ClusterCommand, DirectArgs, Failure, KubeArgs, Output, ReportArgs};
+use crate::args::{ClusterCommand, DirectArgs, Failure, Output, ReportArgs};
 use crate::output;
 use crate::progress::Progress;
 
@@ -112,15 +112,6 @@ pub(crate) async fn status(
         text: screen.text(),
         failure: clusters.iter().filter_map(failure).max(),
     })
-}
-
-/// Returns true if there is no usable kubeconfig, or certainly no RaftCluster in its namespace.
-pub(crate) async fn is_absent(kube: &KubeArgs) -> bool {
-    match ClusterApi::connect(kube, false) {
-        Ok(api) => api.has_no_clusters().await,
-        // A login that has expired says nothing about the RaftClusters.
-        Err(_) => kubeconfig::load(kube).is_err(),
-    }
 }
 
 fn subjects<'a>(

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
-use raftery_backup::restore::quota_warning;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use jiff::Timestamp;
+use raftery_backup::catalog::BUMP;
 use raftery_client::{CALL_TIMEOUT, Purpose, Session, User};
-use raftery_import::{Options, Prepared, SendError};
+use raftery_import::{OVER_QUOTA, Options, Prepared, SendError};
 use raftery_proto::imports as pb;
 use raftery_proto::imports::move_state::Phase;
 use raftery_proto::insight::MemberRequest;
@@ -20,18 +21,32 @@ use crate::output::{count, format_bytes, say};
 use crate::progress::{Progress, Unit};
 use crate::target::Target;
 
+/// The default bump counts from 2026-01-01, at a rate that no cluster reaches.
+const EPOCH_SECONDS: i64 = 1_767_225_600;
+const REVISIONS_PER_SECOND: i64 = 1_000_000;
+/// Thirty years. With it, a wrong clock still gives a bump that members accept.
+const AGE_SECONDS_MAX: i64 = 30 * 365 * 86_400;
+
 pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     let file = args.target.file();
     args.target.cluster()?;
     let failed = || format!("cannot import {}", file.display());
     file.metadata().with_context(failed)?;
     let user = login::user(&args.target.login)?;
-    let summary = Progress::during(async |progress| import(&args, user, progress).await).await;
-    say(&summary.with_context(failed)?)
+    let result = Progress::during(async |progress| import(&args, user, progress).await).await;
+    let (summary, exceeds_quota) = result.with_context(failed)?;
+    say(&summary)?;
+    ensure!(!exceeds_quota, "{OVER_QUOTA}");
+    Ok(())
 }
 
-/// Connects first, because the check of a large file takes a while.
-async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> Result<String> {
+/// Connects first, because the check of a large file takes a while. Returns the summary, and whether the data exceeds
+/// the quota.
+async fn import(
+    args: &ImportArgs,
+    user: Option<User>,
+    progress: &Progress,
+) -> Result<(String, bool)> {
     let target = Target::find(&args.target, user, Purpose::Import, progress).await?;
     let cluster = Session::new(Rc::new(target));
     connect(&cluster, progress).await?;
@@ -39,6 +54,14 @@ async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> R
     progress.wait("Checking the members' memory");
     let observer = cluster.separate();
     let state = observer.import_state().await.ok().flatten();
+    if args.bump_revision.is_none() && !args.keep_revision {
+        prepared.source.bump = match state.as_ref().and_then(|it| it.import) {
+            Some(begun) => begun.bump,
+            // That revision tells the backup which history the cluster continues.
+            None if prepared.is_bumped() => 0,
+            None => default_bump(prepared.source.revision, Timestamp::now()),
+        };
+    }
     let is_new = |it: &pb::MoveState| it.phase() == Phase::Waiting && it.import.is_none();
     if state.as_ref().is_some_and(is_new)
         && let Some(limit_bytes) = memory_limit(&observer).await
@@ -62,17 +85,18 @@ async fn import(args: &ImportArgs, user: Option<User>, progress: &Progress) -> R
         SendError::Refused(_) => anyhow!("{} refused it: {error}", cluster.member_name()),
         SendError::File(_) | SendError::Stalled(_) => error.into(),
     })?;
-    let waiting = state.filter(|it| it.phase() == Phase::Waiting);
-    if let Some(warning) = waiting.and_then(|it| quota_warning(last.total_bytes, it.quota_bytes)) {
-        progress.note(&warning);
-    }
-    let file = args.target.file();
-    Ok(summary(
-        file,
-        &prepared,
-        last.revision,
-        was_finished == Some(true),
-    ))
+    let (file, was_finished) = (args.target.file(), was_finished == Some(true));
+    let summary = summary(file, &prepared, last.revision, was_finished);
+    Ok((summary, last.exceeds_quota))
+}
+
+/// The new revision follows the clock. With a fixed bump, a second import of a file would repeat the revisions that
+/// clients have seen after the first.
+fn default_bump(revision: i64, now: Timestamp) -> u64 {
+    let age = (now.as_second() - EPOCH_SECONDS).clamp(0, AGE_SECONDS_MAX);
+    (age * REVISIONS_PER_SECOND - revision)
+        .max(BUMP)
+        .unsigned_abs()
 }
 
 /// Fails if no member can be used at the first attempt.
@@ -142,4 +166,21 @@ fn summary(file: &Path, prepared: &Prepared, revision: i64, was_finished: bool) 
         count(source.leases.into(), "lease"),
         users.unwrap_or_default(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_import_passes_the_revisions_of_an_earlier_one() {
+        let raised = |revision: i64, time: &str| {
+            revision.saturating_add_unsigned(default_bump(revision, time.parse().unwrap()))
+        };
+        let first = raised(5_000, "2027-01-05T10:00:00Z");
+        assert!(raised(7, "2027-01-05T11:00:00Z") > first + BUMP);
+        assert_eq!(raised(first, "2027-01-05T10:00:01Z"), first + BUMP);
+        assert_eq!(raised(7, "1970-01-01T00:00:00Z"), 7 + BUMP);
+        assert!(raised(7, "2999-01-01T00:00:00Z") < 1 << 50);
+    }
 }

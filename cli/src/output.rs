@@ -2,7 +2,9 @@
 
 use std::io::{self, Write};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use raftery_client::{Selection, prefix_pattern};
+use raftery_config::shell_quote;
 pub(crate) use raftery_console::format_date;
 use raftery_console::text::is_control;
 pub(crate) use raftery_console::text::{escape_key, format_table, printable, printable_lines};
@@ -80,6 +82,21 @@ pub(crate) fn format_details(verdict: &VerdictJson) -> String {
     };
     let field = |(name, value): (&String, &Value)| format!("{name}={value}");
     fields.iter().map(field).collect::<Vec<_>>().join(" ")
+}
+
+/// Fails if a prefix such as `/shop` has selected keys of both `/shop/` and `/shop2/`.
+pub(crate) fn refuse_neighbours(selection: &Selection) -> Result<()> {
+    let Some((prefix, other)) = selection.neighbour() else {
+        return Ok(());
+    };
+    let text = escape_key(prefix);
+    bail!(
+        "the prefix {text} also selects {}, so nothing was written. To select only {text}/, end the prefix with a slash: \
+         --prefix={}. To select both, use --match={}",
+        escape_key(other),
+        shell_quote(&format!("{text}/")),
+        shell_quote(&prefix_pattern(prefix))
+    )
 }
 
 /// Returns a warning for a prefix that looks like a path, but ends with no separator.

@@ -83,7 +83,11 @@ impl Past {
     pub(crate) fn command_for(&self, verb: &str, selection: &Selection) -> String {
         let mut line = self.command(verb);
         for prefix in selection.prefixes() {
-            line += &option("prefix", &escape_key(prefix));
+            // `rewind` may refuse a prefix without a slash.
+            line += &match prefix.ends_with(b"/") {
+                true => option("prefix", &escape_key(prefix)),
+                false => option("match", &raftery_client::prefix_pattern(prefix)),
+            };
         }
         // A pattern's backslashes are escapes already.
         let pattern = |text: &str| {

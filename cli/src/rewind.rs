@@ -36,6 +36,7 @@ use self::key_state::Side;
 use self::plan::Plan;
 use self::screen::say;
 use crate::args::RewindArgs;
+use crate::output::refuse_neighbours;
 use crate::past::Past;
 use crate::progress::Progress;
 use crate::{prompt, subject};
@@ -171,8 +172,9 @@ impl Rewind<'_> {
         let now = past
             .present_keys(&selection, progress, wants, |it| draft.add_present(&it))
             .await?;
-        if let Some(warning) = selection.neighbour_warning() {
-            progress.note(&warning);
+        // A saved plan has fixed its keys already.
+        if source.is_none() {
+            refuse_neighbours(&selection)?;
         }
         let summary = &mut draft.summary;
         (summary.cluster_id, summary.lineage) = (cluster.cluster_id, cluster.lineage);

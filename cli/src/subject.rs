@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Result, anyhow, bail, ensure};
 
 use crate::args::{ClusterArgs, DirectArgs, KubeArgs, NodeArgs, program};
-use crate::{cluster, target};
+use crate::target;
 
 const VARIABLES: [&str; 2] = ["RAFTERY_ENDPOINT", "ETCDCTL_ENDPOINTS"];
 
@@ -29,8 +29,8 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Returns `None` for a RaftCluster. A variable may be left over from another cluster, so it counts only if there
-    /// is certainly no RaftCluster to take: an API server that fails never redirects a command.
+    /// Returns `None` for a RaftCluster. A variable counts like `--endpoint`, unless the command line names
+    /// Kubernetes.
     pub(crate) async fn endpoints(&self) -> Result<Option<NodeArgs>> {
         let (name, mut node) = target::take_address(self.name, &self.direct.node())?;
         let names_kubernetes = name.is_some() || self.kube.is_set() || self.is_for_all_namespaces;
@@ -42,11 +42,11 @@ impl<'a> Subject<'a> {
         if names_kubernetes || program() != "raftery" {
             return Ok(None);
         }
-        let Some((_, list)) = variable() else {
+        let Some(list) = variable() else {
             return local_member(node).await;
         };
         node.endpoint = Some(list);
-        Ok(cluster::is_absent(self.kube).await.then_some(node))
+        Ok(Some(node))
     }
 
     /// Adds the other way to an error from Kubernetes, unless the user has asked for Kubernetes.
@@ -55,8 +55,7 @@ impl<'a> Subject<'a> {
         if is_named || program() != "raftery" || error.is::<std::io::Error>() {
             return error;
         }
-        let value = variable().map_or("URL".to_owned(), |(name, _)| format!("\"${name}\""));
-        anyhow!("{error:#}\nFor a cluster without Kubernetes, add --endpoint {value}")
+        anyhow!("{error:#}\nFor a cluster without Kubernetes, add --endpoint URL")
     }
 }
 
@@ -102,9 +101,9 @@ pub(crate) fn ensure_not_blank(node: &NodeArgs) -> Result<()> {
     Ok(())
 }
 
-/// Returns the name and value of the first environment variable that names endpoints.
-pub(crate) fn variable() -> Option<(&'static str, String)> {
-    let read = |name| Some((name, std::env::var(name).ok().filter(|it| !is_blank(it))?));
+/// Returns the value of the first environment variable that names endpoints.
+pub(crate) fn variable() -> Option<String> {
+    let read = |name| std::env::var(name).ok().filter(|it| !is_blank(it));
     VARIABLES.into_iter().find_map(read)
 }
 

@@ -67,10 +67,13 @@ impl Target {
         Ok(Self::new(members, purpose, user))
     }
 
-    /// Leaves out all members of a RaftCluster except the one with this pod or ID.
-    pub(crate) async fn keep_only(&mut self, member: &str) -> Result<()> {
+    /// Uses only the member with this client URL, or in a RaftCluster the one with this pod or ID.
+    pub(crate) async fn keep_only(&mut self, member: &str, node: &NodeArgs) -> Result<()> {
         match &mut self.members {
-            Addresses::Endpoints(..) => Ok(()),
+            Addresses::Endpoints(all, _) => {
+                *all = vec![node.endpoint_at(member)?];
+                Ok(())
+            }
             Addresses::Pods(pods) => pods.keep_only(member).await,
         }
     }

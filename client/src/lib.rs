@@ -45,7 +45,7 @@ pub use self::members::{Endpoints, Members, try_each};
 pub use self::replay::{replay, replay_pairs, watch_in_fragments};
 pub use self::revisions::{RevisionTimes, Revisions, compact_revision, is_compacted};
 pub use self::room::ensure_room;
-pub use self::selection::{KeyRange, Selection};
+pub use self::selection::{KeyRange, Selection, prefix_pattern};
 pub use self::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT, Session};
 pub use self::snapshot::{Download, snapshot_member};
 pub use self::summary::{Period, Summary};

@@ -88,7 +88,7 @@ impl Selection {
                 || self.patterns.iter().any(matches))
     }
 
-    /// Notes a key for [`Selection::neighbour_warning`]. Clones share their notes.
+    /// Notes a key for [`Selection::neighbour`]. Clones share their notes.
     pub fn note(&self, key: &[u8]) {
         for (prefix, examples) in self.prefixes.iter().zip(self.examples.iter()) {
             if let Some([next, ..]) = key.strip_prefix(&prefix[..]) {
@@ -97,16 +97,22 @@ impl Selection {
         }
     }
 
-    /// Returns a warning if the noted keys show that a prefix such as `/shop` selects both `/shop/` and `/shop2/`.
-    pub fn neighbour_warning(&self) -> Option<String> {
+    /// Returns a prefix such as `/shop` and a key of `/shop2/`, if the noted keys also include one of `/shop/`.
+    pub fn neighbour(&self) -> Option<(&[u8], &[u8])> {
         let mut all = self.prefixes.iter().zip(self.examples.iter());
         all.find_map(|(prefix, [own, other])| {
             let (_, other) = own.get().zip(other.get())?;
-            let (text, other) = (prefix.escape_ascii(), other.escape_ascii());
-            (*prefix.last()? != b'/').then(|| {
-                format!("Warning: the prefix {text} also selects {other}. To select only {text}/, end the prefix with a slash.")
-            })
+            (*prefix.last()? != b'/').then_some((&prefix[..], &other[..]))
         })
+    }
+
+    /// Describes the [`Selection::neighbour`] for a command that only displays keys.
+    pub fn neighbour_warning(&self) -> Option<String> {
+        let (prefix, other) = self.neighbour()?;
+        let (text, other) = (prefix.escape_ascii(), other.escape_ascii());
+        Some(format!(
+            "Warning: the prefix {text} also selects {other}. To select only {text}/, end the prefix with a slash."
+        ))
     }
 
     /// Returns one or more disjoint ranges in ascending order. With patterns, they also cover other keys.
@@ -120,6 +126,16 @@ impl Selection {
             .map(|it| KeyRange::of_prefix(it))
             .collect()
     }
+}
+
+/// Returns the pattern that selects the same keys as a prefix.
+pub fn prefix_pattern(prefix: &[u8]) -> String {
+    let escape = |byte: &u8| match *byte {
+        b'*' | b'?' | b'[' | b'{' | b'}' | b'(' | b'\\' => format!(r"\{}", char::from(*byte)),
+        b' '..=b'~' => char::from(*byte).to_string(),
+        _ => format!(r"\x{byte:02x}"),
+    };
+    String::from_iter(prefix.iter().map(escape)) + "**"
 }
 
 impl KeyRange {
@@ -285,6 +301,16 @@ mod tests {
                 warns,
                 "{prefix}: {keys}"
             );
+        }
+    }
+
+    #[test]
+    fn the_pattern_of_a_prefix_has_no_other_wildcard() {
+        for byte in 0..=u8::MAX {
+            let prefix = [b'+', byte, b'a'];
+            let selection = pattern(&prefix_pattern(&prefix)).unwrap();
+            assert_eq!(selection.ranges(), Selection::of_prefix(&prefix).ranges());
+            assert!(selection.contains(&[&prefix[..], b"/b"].concat()), "{byte}");
         }
     }
 

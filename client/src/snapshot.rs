@@ -7,9 +7,10 @@ use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use futures::stream::{self, LocalBoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
-use raftery_proto::SNAPSHOT_WITHOUT_KEYS;
+use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use raftery_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use raftery_proto::etcdserverpb::{RangeRequest, SnapshotRequest, SnapshotResponse};
+use raftery_proto::{SNAPSHOT_MAY_LAG, SNAPSHOT_WITHOUT_KEYS};
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
@@ -38,11 +39,32 @@ pub struct Download {
 impl Download {
     /// Waits for the first piece, without a time limit. Without `needs_keys`, Raftery sends only leases and users.
     pub async fn begin(channel: Authorized, needs_keys: bool) -> Result<Self, Status> {
+        Self::request(channel, (!needs_keys).then_some(SNAPSHOT_WITHOUT_KEYS)).await
+    }
+
+    /// Like [`Download::begin`], and fails unless the snapshot has all writes that were acknowledged before. The
+    /// linearizable read also makes etcd catch up.
+    pub async fn begin_current(channel: Authorized) -> Result<Self, Status> {
+        let read = RangeRequest {
+            key: Bytes::from_static(b"\0"),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        KvClient::new(channel.clone()).range(read).await?;
+        Self::request(channel, None).await
+    }
+
+    /// Like [`Download::begin`], and also takes the data of a member that cannot catch up.
+    pub async fn begin_at_any_age(channel: Authorized) -> Result<Self, Status> {
+        Self::request(channel, Some(SNAPSHOT_MAY_LAG)).await
+    }
+
+    async fn request(channel: Authorized, option: Option<&'static str>) -> Result<Self, Status> {
         let mut request = Request::new(SnapshotRequest {});
-        if !needs_keys {
+        if let Some(name) = option {
             request
                 .metadata_mut()
-                .insert(SNAPSHOT_WITHOUT_KEYS, MetadataValue::from_static("true"));
+                .insert(name, MetadataValue::from_static("true"));
         }
         let mut client =
             MaintenanceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);

@@ -1,5 +1,9 @@
 //! Writes the commands that findings suggest, so that they work as printed.
 
+use raftery_client::prefix_pattern;
+
+use crate::text::escape_key;
+
 /// Returns a text as one word for bash, zsh and fish.
 #[must_use]
 pub fn shell_quote(text: &str) -> String {
@@ -43,10 +47,8 @@ pub enum Step<'a> {
     Watch,
     /// Discards the history before this revision.
     Compact(i64),
-    /// Brings back the keys that had this prefix, which is escaped text, at this revision.
-    Rewind(&'a str, i64),
-    /// Saves a snapshot into this file.
-    SaveSnapshot(&'a str),
+    /// Brings back the keys that had this prefix at this revision.
+    Rewind(&'a [u8], i64),
     /// Saves the data of the member with this name into this file.
     SaveSnapshotOf(&'a str, &'a str),
 }
@@ -62,23 +64,21 @@ impl Invocation {
             Step::ShowUsage => ("usage", None),
             Step::Watch => ("status", Some("--watch".to_owned())),
             Step::Compact(revision) => ("compact", Some(revision.to_string())),
-            Step::Rewind("", revision) => (
-                "rewind",
-                Some(format!("--match '**' --revision {revision}")),
-            ),
             Step::Rewind(prefix, revision) => {
-                let prefix = shell_quote(prefix);
-                (
-                    "rewind",
-                    Some(format!("--prefix={prefix} --revision {revision}")),
-                )
+                let keys = match prefix.ends_with(b"/") {
+                    true => format!("--prefix={}", shell_quote(&escape_key(prefix))),
+                    false => format!("--match={}", shell_quote(&prefix_pattern(prefix))),
+                };
+                ("rewind", Some(format!("{keys} --revision {revision}")))
             }
             Step::SaveSnapshotOf(member, file) if self.raft_cluster.is_some() => {
                 let (file, member) = (shell_quote(file), shell_quote(member));
                 ("snapshot save", Some(format!("{file} --member {member}")))
             }
-            Step::SaveSnapshot(file) | Step::SaveSnapshotOf(_, file) => {
-                ("snapshot save", Some(shell_quote(file)))
+            Step::SaveSnapshotOf(_, file) => {
+                let (file, address) = (shell_quote(file), shell_quote(address));
+                let options = self.options_with_user(true);
+                return format!("`raftery snapshot save {file} --member {address}{options}`");
             }
         };
         // The ledger needs no login.

@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::advice::Step;
 use crate::members::Members;
 use crate::overview::Sightings;
-use crate::text::{escape_key, short_key};
+use crate::text::short_key;
 
 /// A replay transfers the values, so both its length and its time are limited.
 const REVISIONS_MAX: i64 = 100_000;
@@ -135,8 +135,7 @@ fn row(period: &Period, listed: &[u8], sightings: &Sightings) -> PeriodRow {
         Some(slash) if slash >= listed.len() => &shared[..=slash],
         Some(_) | None => listed,
     };
-    let in_backticks =
-        sightings.command(Step::Rewind(&escape_key(prefix), period.rewind_revision()));
+    let in_backticks = sightings.command(Step::Rewind(prefix, period.rewind_revision()));
     PeriodRow {
         first_revision: period.first_revision.to_string(),
         last_revision: period.last_revision.to_string(),
@@ -200,11 +199,11 @@ mod tests {
     fn a_command_never_selects_more_than_the_listed_prefix() {
         for (listed, shared, argument) in [
             ("", &b"/shop/a/0"[..], "--prefix=/shop/a/"),
-            ("/shop/a", b"/shop/ab", "--prefix=/shop/a"),
-            ("/long/prefix", b"/long/", "--prefix=/long/prefix"),
+            ("/shop/a", b"/shop/ab", "--match='/shop/a**'"),
+            ("/long/prefix", b"/long/", "--match='/long/prefix**'"),
             ("", b"-x/", "--prefix=-x/"),
-            ("", b"a", "--match '**'"),
-            ("", b"$(a)`'\xff/b", r"--prefix='$(a)`'\'''\\'xff/'"),
+            ("", b"a", "--match='**'"),
+            ("", b"$(a)`'\xff/b", r#"--prefix='$(a)`'"'\\xff/""#),
         ] {
             let period = Period {
                 first_revision: 8,

@@ -172,7 +172,12 @@ impl Members {
 
     /// Returns the rules, each with its fullest prefixes above and below `prefix`.
     pub(crate) async fn list_quotas(&self, prefix: Bytes, limit: u32) -> Result<Vec<Quota>> {
-        let request = ListRequest { prefix, limit };
+        // A diagnosis must not wait for a member that lags.
+        let request = ListRequest {
+            prefix,
+            limit,
+            serializable: true,
+        };
         let ask = async |channel| {
             let mut client =
                 QuotasClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);

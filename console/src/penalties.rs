@@ -45,8 +45,8 @@ pub(crate) async fn query(mongodb: &Mongodb, lineage: u64) -> Result<String> {
 
 /// Returns only the first batch of each result, which holds 101 documents.
 async fn aggregate(mongodb: &Mongodb, pipelines: [&Vec<Document>; 2]) -> Result<[Vec<Bson>; 2]> {
-    let uri = raftery_fs::read_at_most(&mongodb.uri_file, raftery_fs::CREDENTIALS_MIB_MAX)?;
-    let client = Client::with_uri_str(str::from_utf8(&uri)?.trim()).await?;
+    let uri = raftery_fs::Text::read(&mongodb.uri_file, raftery_fs::CREDENTIALS_MIB_MAX)?;
+    let client = Client::with_uri_str(uri.text.trim()).await?;
     let database = (client.default_database()).unwrap_or_else(|| client.database("raftery"));
     let mut results = [Vec::new(), Vec::new()];
     for (result, pipeline) in results.iter_mut().zip(pipelines) {

@@ -83,6 +83,7 @@ fn check(mut config: NodeConfig) -> Result<()> {
             "Warning: found no data of etcd in {}",
             config.data_dir.display()
         ));
+        raftery_config::check_new_name(&config.name)?;
         if config.discovery.is_none() {
             config.check_first_start()?;
         }

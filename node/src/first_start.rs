@@ -87,6 +87,9 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
         first.config = discover(config, discovery).await?;
         first.peer_server_name = peer_server_name(&first.config);
     }
+    if !has_members {
+        raftery_config::check_new_name(&config.name)?;
+    }
     first.config.check_first_start()?;
     Ok(first)
 }

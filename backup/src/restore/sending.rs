@@ -146,12 +146,11 @@ impl Outgoing {
         self.place.blocking(read).await
     }
 
-    /// The outer error concerns the backup, and the inner one the cluster.
+    /// The outer error concerns the backup, and the inner one the cluster. Also returns whether the data exceeds the quota.
     pub(super) async fn send(
         self: &Arc<Self>,
         cluster: &Session,
-        quota_bytes: u64,
-    ) -> Result<Result<Written>> {
+    ) -> Result<Result<(Written, bool)>> {
         let report = |at: &Progress| {
             if self.written.get().is_some() && at.done_bytes >= at.total_bytes {
                 self.place
@@ -166,12 +165,7 @@ impl Outgoing {
             sent = sender.send().await;
         }
         match sent {
-            Ok(last) => {
-                if let Some(warning) = super::quota_warning(last.total_bytes, quota_bytes) {
-                    self.place.note(&warning);
-                }
-                self.written().map(Ok)
-            }
+            Ok(last) => Ok(Ok((self.written()?, last.exceeds_quota))),
             Err(SourceError::Read(error)) => Err(error),
             Err(SourceError::Send(SendError::Refused(status)))
                 if status.code() == Code::InvalidArgument =>

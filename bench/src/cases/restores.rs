@@ -118,7 +118,7 @@ impl Trial<'_> {
             Column::Etcd | Column::TunedEtcd => [restore(Method::Etcdutl).await?; 2],
             Column::Raftery | Column::Baseline => [
                 restore(Method::ImportFile).await?,
-                restore(Method::Command("import snapshot.db")).await?,
+                restore(Method::Command("import snapshot.db --keep-revision")).await?,
             ],
         };
         for (title, (seconds, bytes)) in ["`--import-file`", "`raftery import`"].iter().zip(costs) {

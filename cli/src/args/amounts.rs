@@ -17,6 +17,12 @@ pub(super) fn duration(
     }
 }
 
+/// Returns true if a duration has the unit `M`, which people type for minutes, and which humantime reads as months.
+pub(super) fn has_months(text: &str) -> bool {
+    text.split(|c: char| !c.is_alphabetic())
+        .any(|unit| unit == "M")
+}
+
 /// Accepts bytes, and the decimal and binary units with and without a `B`.
 pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     let text = text.trim().to_lowercase();

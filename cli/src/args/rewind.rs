@@ -66,7 +66,8 @@ pub(crate) struct RewindArgs {
     /// save the plan for --resume.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Write Kubernetes namespaces and CRDs even if they were terminating.
+    /// Write Kubernetes namespaces, CRDs and their objects even if the namespace or CRD is or was
+    /// terminating.
     #[arg(long)]
     pub(crate) allow_terminating: bool,
     /// Write Kubernetes objects even if no present object uses their encryption key.

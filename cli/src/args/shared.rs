@@ -88,10 +88,21 @@ pub(super) fn warnings(matches: &ArgMatches) -> Vec<String> {
                 .to_owned(),
         ),
         UNUSED_CLUSTER => Some("--cluster has no effect in this command".to_owned()),
+        // A refusal would stop a backup that runs with `--retention 3M`. Months only keep data, or wait, for longer.
+        _ if is_in_months(matches, id) => Some(format!(
+            "the unit M of --{} means months; for minutes, write m",
+            id.replace('_', "-")
+        )),
         _ => IGNORED
             .split(' ')
             .any(|it| it == id)
             .then(|| format!("--{id} has no effect in this command")),
     };
     typed.filter_map(warning).collect()
+}
+
+fn is_in_months(matches: &ArgMatches, id: &str) -> bool {
+    let mut texts = matches.get_raw(id).into_iter().flatten();
+    matches!(matches.try_get_one::<std::time::Duration>(id), Ok(Some(_)))
+        && texts.any(|it| super::amounts::has_months(&it.to_string_lossy()))
 }

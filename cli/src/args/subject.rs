@@ -1,4 +1,4 @@
-//! The options of the commands that prefer a RaftCluster, but also take endpoints.
+//! The options of the commands that take a RaftCluster or endpoints.
 
 use std::path::PathBuf;
 
@@ -35,9 +35,9 @@ impl DirectArgs {
 
 fn describe_endpoint(arg: Arg) -> Arg {
     arg.env(None).long_help(None).help(
-        "The client URLs of members, separated by commas, to use instead of a RaftCluster. $RAFTERY_ENDPOINT and \
-         $ETCDCTL_ENDPOINTS apply only if there is no kubeconfig, or no RaftCluster in its namespace. Without a \
-         kubeconfig, the default is 127.0.0.1:2379",
+        "The client URLs of members, separated by commas, to use instead of a RaftCluster. Unless a RaftCluster or an \
+         option of Kubernetes is named, the default is $RAFTERY_ENDPOINT or $ETCDCTL_ENDPOINTS, which `kubectl raftery` \
+         ignores. Without these variables and a kubeconfig, it is 127.0.0.1:2379",
     )
 }
 

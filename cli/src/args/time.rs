@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::civil::{DateTime, Time};
-use jiff::fmt::temporal::Pieces;
+use jiff::fmt::temporal::{Pieces, TimeZoneAnnotation, TimeZoneAnnotationKind};
 use jiff::tz::{self, AmbiguousOffset, Offset, TimeZone};
+
+use super::amounts::has_months;
 
 const EXPECTED: &str = "expected a date, a time and a zone, such as '2027-01-05 10:00 UTC', \
     2027-01-05T11:00:00+01:00 or '2027-01-05 11:00 Europe/Berlin', or an age such as '10m ago'";
@@ -37,6 +39,9 @@ pub(super) fn past_time(text: &str) -> Result<Timestamp, String> {
 fn parse(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, String> {
     let text = text.trim().trim_matches(['"', '\'']);
     let time = if let Some(age) = text.strip_suffix("ago") {
+        if has_months(age) {
+            return Err("the unit M is ambiguous; write m for minutes, or months".to_owned());
+        }
         let age = humantime::parse_duration(age.trim()).ok();
         age.and_then(|age| now.checked_sub(age).ok())
             .ok_or(EXPECTED)?
@@ -56,42 +61,91 @@ fn parse(text: &str, now: Timestamp, local: &TimeZone) -> Result<Timestamp, Stri
 }
 
 fn absolute(text: &str, local: &TimeZone) -> Result<Timestamp, String> {
-    let (mut words, mut zones) = (Vec::new(), Vec::new());
+    let (mut words, mut offsets, mut names, mut weekdays) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for word in text.split_whitespace().map(|it| it.trim_end_matches(',')) {
-        let lower = word.to_lowercase();
-        let is_in =
-            |names: &str| lower.len() >= 3 && names.split(' ').any(|it| it.starts_with(&lower));
-        if is_in(MONTHS) {
+        let (lower, zone) = (word.to_lowercase(), word.trim_matches(['(', ')', '[', ']']));
+        let find = |all: &str| {
+            all.split(' ')
+                .position(|it| lower.len() >= 3 && it.starts_with(&lower))
+        };
+        // Go appends the reading of its monotonic clock.
+        let is_monotonic = (word.strip_prefix("m=")).is_some_and(|it| it.parse::<f64>().is_ok());
+        if find(MONTHS).is_some() {
             words.push(&word[..3]);
         } else if word.starts_with(|c: char| c.is_ascii_digit()) || lower == "am" || lower == "pm" {
             words.push(word);
-        } else if !is_in(WEEKDAYS) {
-            zones.push(word.trim_matches(['(', ')', '[', ']']));
+        } else if let Some(weekday) = find(WEEKDAYS) {
+            weekdays.push(weekday);
+        } else if let Some(offset) = numeric_offset(zone) {
+            offsets.push(offset);
+        } else if !is_monotonic {
+            names.push(zone);
         }
     }
     let civil = words.join(" ");
-    let (time, mut offset) = match Pieces::parse(&civil) {
-        Ok(pieces) => {
-            if let Some(zone) = pieces.to_time_zone().map_err(|_| EXPECTED)?
-                && pieces.offset().is_none()
-            {
-                return in_zone(date_time(&pieces), &zone);
-            }
-            (date_time(&pieces), pieces.to_numeric_offset())
-        }
-        Err(_) => (other_form(&civil).ok_or(EXPECTED)?, None),
+    let pieces = Pieces::parse(&civil).ok();
+    let time = pieces
+        .as_ref()
+        .map(date_time)
+        .or_else(|| other_form(&civil));
+    let time = time.ok_or(EXPECTED)?;
+    let annotation = pieces.as_ref().and_then(Pieces::time_zone_annotation);
+    match annotation.map(TimeZoneAnnotation::kind) {
+        Some(TimeZoneAnnotationKind::Named(name)) => names.push(name.as_str()),
+        Some(TimeZoneAnnotationKind::Offset(offset)) => offsets.push(*offset),
+        Some(_) => return Err(EXPECTED.to_owned()),
+        None => {}
+    }
+    offsets.extend(pieces.as_ref().and_then(Pieces::to_numeric_offset));
+    offsets.dedup();
+    let weekday = time.weekday().to_monday_zero_offset().unsigned_abs();
+    if weekdays.iter().any(|it| *it != usize::from(weekday)) {
+        return Err(format!("{} is a {}", time.date(), time.strftime("%A")));
+    }
+    match (&offsets[..], &names[..]) {
+        ([], []) => Err(format!("it has no zone. {}", readings(time, local)?)),
+        ([], [name]) => in_named_zone(time, name, local),
+        ([offset], []) => at_offset(time, *offset),
+        ([offset], [name]) => beside_name(time, *offset, name),
+        ([_, _, ..], _) => Err("it has several different offsets; keep one".to_owned()),
+        (_, [..]) => Err(format!(
+            "cannot understand {:?}; {EXPECTED}",
+            names.join(" ")
+        )),
+    }
+}
+
+/// Go prints an offset and an abbreviation: `+0100 CET`. Any other word, such as `p.m.`, may change the meaning.
+fn beside_name(time: DateTime, offset: Offset, name: &str) -> Result<Timestamp, String> {
+    let moment = at_offset(time, offset)?;
+    let is_abbreviation = name == "ChST"
+        || ((3..=5).contains(&name.len()) && name.bytes().all(|it| it.is_ascii_uppercase()));
+    let of_name = if is_utc(name) {
+        Offset::UTC
+    } else if name.contains('/') {
+        named_zone(name)?.to_offset(moment)
+    } else if is_abbreviation {
+        offset
+    } else {
+        return Err(format!("cannot understand {name:?}; {EXPECTED}"));
     };
-    // Go prints an offset and a name: `+0100 CET`. Other words may change the meaning.
-    if zones.len() + usize::from(offset.is_some()) > 2 {
-        return Err(EXPECTED.to_owned());
+    match of_name == offset {
+        true => Ok(moment),
+        false => Err(format!(
+            "the offset {offset} contradicts {name}; keep one of them"
+        )),
     }
-    offset = offset.or(zones.iter().find_map(|word| numeric_offset(word)));
-    match (offset, &zones[..]) {
-        (Some(offset), _) => at_offset(time, offset),
-        (None, []) => Err(format!("it has no zone. {}", readings(time, local)?)),
-        (None, [name]) => in_named_zone(time, name, local),
-        (None, _) => Err(EXPECTED.to_owned()),
-    }
+}
+
+fn is_utc(name: &str) -> bool {
+    ["UTC", "GMT", "Z"].contains(&name.to_uppercase().as_str())
+}
+
+fn named_zone(name: &str) -> Result<TimeZone, String> {
+    tz::db().get(name).map_err(|_| {
+        format!("this machine doesn't know the zone {name:?}; write an offset such as +01:00")
+    })
 }
 
 fn date_time(pieces: &Pieces<'_>) -> DateTime {
@@ -128,14 +182,11 @@ fn numeric_offset(word: &str) -> Option<Offset> {
 }
 
 fn in_named_zone(time: DateTime, name: &str, local: &TimeZone) -> Result<Timestamp, String> {
-    if ["UTC", "GMT", "Z"].contains(&name.to_uppercase().as_str()) {
+    if is_utc(name) {
         return at_offset(time, Offset::UTC);
     }
     if name.contains('/') {
-        let zone = tz::db().get(name).map_err(|_| {
-            format!("this machine doesn't know the zone {name:?}; write an offset such as +01:00")
-        })?;
-        return in_zone(time, &zone);
+        return in_zone(time, &named_zone(name)?);
     }
     // An abbreviation such as IST or CST has several meanings, so only the local one counts.
     let ambiguous = local.to_ambiguous_timestamp(time);
@@ -206,6 +257,7 @@ mod tests {
         let named = [
             "2027-01-05 10:00 Europe/Berlin",
             "2027-01-05T10:00[Europe/Berlin]",
+            "2027-01-05T10:00+01:00[Europe/Berlin]",
         ];
         let has_zones = tz::db().get("Europe/Berlin").is_ok();
         for text in [
@@ -220,6 +272,8 @@ mod tests {
             "2027-01-05T10:00:00,000000000+01:00",
             "2027-01-05 10:00:00 +0100 CET",
             "2027-01-05 09:00:00 +0000 UTC",
+            "2027-01-05 13:00:00 +0400 +04",
+            "2027-01-05 18:00:00 +0900 JST m=+0.000012345",
             "Tue 2027-01-05 10:00:00 CET",
             "Tue Jan  5 09:00:00 UTC 2027",
             "Tue Jan  5 10:00:00 AM CET 2027",
@@ -283,6 +337,16 @@ mod tests {
             ("2026-07-01 10:00 CET", "ambiguous"),
             ("2027-01-05 01:00 IST", "ambiguous"),
             ("2027-01-05 01:00 Europe/Atlantis", "doesn't know the zone"),
+            ("2026-12-01 3:00 p.m. +01:00", r#"understand "p.m.""#),
+            ("2026/12/01 下午 3:00 +08:00", r#"understand "下午""#),
+            ("2026-12-01 오후 3:00 GMT+9", r#"understand "오후""#),
+            ("2026-12-01 3:00 p.m. UTC", "cannot understand"),
+            ("2026-12-01T03:00[UTC] evening", "cannot understand"),
+            ("2026-12-01T15:00:00Z +02:00", "several different offsets"),
+            ("2026-12-01 15:00 +02:00 UTC", "contradicts"),
+            ("Mon 2027-01-05 08:00 UTC", "is a Tuesday"),
+            ("10M ago", "m for minutes"),
+            ("1h 10 M ago", "m for minutes"),
             ("now", "in the past"),
             ("01/02/2026 10:00 UTC", "expected"),
             ("26/01/02 10:00 UTC", "expected"),

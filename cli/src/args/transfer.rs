@@ -12,11 +12,14 @@ use super::values::{Output, cluster_name, pod_name, revision_count};
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// Raise the revision by this number and compact all history, so that watchers list their keys
-    /// again. Use this flag if clients have seen revisions that are newer than FILE. Examples:
-    /// 1000000000, 1_000_000_000, 1e9.
+    /// Raise the revision by this number instead of one that follows the clock. A bump compacts all
+    /// history, so that watchers list their keys again. Examples: 1000000000, 1_000_000_000, 1e9.
     #[arg(long, value_name = "N", value_parser = revision_count, allow_negative_numbers = true)]
     pub(crate) bump_revision: Option<u64>,
+    /// Keep the revision and the history. Use this flag only if no client has seen a revision that
+    /// is newer than FILE, as in a migration with stopped clients.
+    #[arg(long, conflicts_with = "bump_revision")]
+    pub(crate) keep_revision: bool,
     /// Do not import users and roles, and leave authentication disabled. Every client can then read
     /// and write all keys.
     #[arg(long)]
@@ -35,8 +38,8 @@ pub(crate) enum SnapshotCommand {
     ///
     /// The command writes FILE.part, which only you can read, verifies its SHA-256 checksum, syncs
     /// it and renames it to FILE. If the command fails, an existing FILE is unchanged. If a member
-    /// fails, the command tries the next one. Without a quorum, it uses the member with the highest
-    /// revision. It uses a quarantined member only if no other member is left.
+    /// fails, the command tries the next one. The snapshot has all writes that were acknowledged
+    /// before the command began. Without a quorum, the command fails unless --member is set.
     #[command(after_help = "\
 Examples:
   raftery snapshot save demo demo.db -n shop     saves the RaftCluster demo
@@ -60,9 +63,10 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotSaveArgs {
-    /// Save the data of this member of the RaftCluster, and never that of another one. Without
-    /// Kubernetes, pass a single --endpoint instead.
-    #[arg(long, value_name = "POD|ID", value_parser = pod_name)]
+    /// Save the data of this member, even if it has no quorum or is quarantined. The snapshot may
+    /// then lack acknowledged writes. Name a pod or an ID in a RaftCluster, and otherwise a client
+    /// URL, which replaces the endpoints.
+    #[arg(long, value_name = "POD|ID|URL", value_parser = pod_name)]
     pub(crate) member: Option<String>,
     #[command(flatten)]
     pub(crate) target: TargetArgs,

@@ -12,7 +12,7 @@ use raftery_backup::{Bucket, IfAbsent};
 
 use super::shared;
 use crate::args::{FileArgs, RestoreArgs, program};
-use crate::output::{count, print};
+use crate::output::{count, print, refuse_neighbours};
 use crate::part_file::{Appender, PartFile};
 use crate::progress::Progress;
 use crate::target::Target;
@@ -87,9 +87,7 @@ async fn into_file(
             Appender::append,
         )
         .await?;
-        if let Some(warning) = selection.as_ref().and_then(|it| it.neighbour_warning()) {
-            progress.note(&warning);
-        }
+        selection.as_ref().map(refuse_neighbours).transpose()?;
         progress.wait("Syncing the file");
         file.commit().map(|()| restored)
     };
@@ -138,6 +136,10 @@ async fn into_cluster(args: &RestoreArgs, files: &FileArgs, bucket: &Bucket) -> 
                 "the cluster serves clients already, so nothing was restored. A restore needs a new cluster \
                  that waits for an import, or -o FILE"
             ),
+            outcome @ Outcome::Restored(it) if it.exceeds_quota => {
+                report(args, outcome)?;
+                bail!("{}", raftery_import::OVER_QUOTA)
+            }
             outcome @ (Outcome::Restored(_) | Outcome::StartedEmpty) => report(args, outcome),
         };
     }

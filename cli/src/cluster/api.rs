@@ -17,7 +17,7 @@ use kube::client::Body;
 use kube::core::Status;
 use kube::{Api, Client};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -121,13 +121,6 @@ impl ClusterApi {
             clusters: list.items.unwrap_or_default(),
         };
         Ok((namespace, answer.date.unwrap_or_else(Timestamp::now)))
-    }
-
-    /// Returns true if the server says that the namespace has no RaftCluster, or that it knows none at all.
-    pub(super) async fn has_no_clusters(&self) -> bool {
-        let path = format!("/apis/raftery.dev/v1alpha1{}/raftclusters", self.scope);
-        let list = self.try_read::<List<IgnoredAny>>(&path).await;
-        list.is_ok_and(|list| list.and_then(|it| it.items).is_none_or(|it| it.is_empty()))
     }
 
     /// Returns the text at a path of the namespace.

@@ -221,8 +221,7 @@ mod tests {
                 Step::ShowUsage,
                 Step::Watch,
                 Step::Compact(5),
-                Step::Rewind("-a/", 5),
-                Step::SaveSnapshot("a.db"),
+                Step::Rewind(b"-a/", 5),
                 Step::SaveSnapshotOf("demo-1", "a.db"),
             ] {
                 let command = invocation.command(step, "https://a:2379");

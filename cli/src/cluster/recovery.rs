@@ -243,7 +243,8 @@ impl<'a> Choice<'a> {
                  nothing is lost.";
             screen.paragraph("Note:    ", advice);
         }
-        let save = cluster.kubectl("raftery snapshot save", &["before-recovery.db"]);
+        let arguments = ["before-recovery.db", "--member", &survivor.pod];
+        let save = cluster.kubectl("raftery snapshot save", &arguments);
         screen.paragraph(
             "Note:    ",
             &format!("To keep the history, first run {save}."),

@@ -44,7 +44,7 @@ impl Client {
                     "-n, --context and --kubeconfig need the name of a RaftCluster; add --cluster NAME"
                 );
                 subject::ensure_not_blank(&node)?;
-                node.endpoint = (node.endpoint).or_else(|| Some(subject::variable()?.1));
+                node.endpoint = node.endpoint.or_else(subject::variable);
                 let endpoints = target::endpoints(&node)?;
                 let advice = failure::connection_advice(node.cert.is_some());
                 (Addresses::Endpoints(endpoints, advice), DIAL_TIMEOUT)

@@ -1,6 +1,7 @@
 //! `raftery member`.
 
 use anyhow::{Result, bail, ensure};
+use raftery_config::{check_new_name, shell_quote};
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use raftery_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -45,6 +46,7 @@ async fn send(command: &MemberCommand, client: &Client) -> Result<Outcome> {
             learner,
             ..
         } => {
+            check_new_name(name)?;
             let add = MemberAddRequest {
                 peer_ur_ls: peer_urls.clone(),
                 is_learner: *learner,
@@ -148,16 +150,32 @@ fn describe_added(response: &MemberAddResponse, name: &str, peer_urls: &str) -> 
         it.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
     });
     format!(
-        "{}\n\nETCD_NAME={name:?}\nETCD_INITIAL_CLUSTER={:?}\nETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls:?}\n\
+        "{}\n\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n\
          ETCD_INITIAL_CLUSTER_STATE=\"existing\"",
         describe_change(added.id, change, response.header),
-        Vec::from_iter(peers).join(",")
+        setting(name),
+        setting(&Vec::from_iter(peers).join(",")),
+        setting(peer_urls),
     )
+}
+
+/// Scripts parse etcdctl's double quotes, so only a value that a shell would expand in them is quoted otherwise.
+fn setting(value: &str) -> String {
+    match value.contains(['"', '\\', '$', '`', '!']) {
+        true => shell_quote(value),
+        false => format!("\"{value}\""),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shell_expands_nothing_in_a_setting() {
+        assert_eq!(setting("a=http://[::1]:1,b=c"), r#""a=http://[::1]:1,b=c""#);
+        assert_eq!(setting("db$(>marker)=c"), "'db$(>marker)=c'");
+    }
 
     #[test]
     fn a_member_is_found_only_if_it_is_unambiguous() {

@@ -49,6 +49,7 @@ async fn send(command: &QuotaCommand, client: &Client) -> Result<Outcome> {
             let request = ListRequest {
                 prefix: prefix.unwrap_or_default().into(),
                 limit: *limit,
+                serializable: false,
             };
             let send = async |it| quotas(it).list(request.clone()).await.map_err(explain);
             let report = client.read("list the quotas", send).await?.into_inner();

@@ -92,7 +92,7 @@ async fn check_space(session: &Session, plan: &Plan) -> Result<()> {
     let list = async |channel| {
         let request = ListRequest {
             prefix: prefix.to_vec().into(),
-            limit: 0,
+            ..ListRequest::default()
         };
         let client = QuotasClient::new(channel);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);

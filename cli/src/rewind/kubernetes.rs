@@ -52,7 +52,17 @@ pub(super) async fn refusal(
             count(opaque, "encrypted or compressed value")
         ));
     }
-    warn_of_untouched_keys(plan);
+    warn_of_missing_namespace(plan);
+    if let Some((key, _)) = &plan.summary.terminating_namespace
+        && plan.position(key).is_none()
+        && !args.allow_terminating
+    {
+        return Ok(Some(format!(
+            "{} was terminating at the preview, and Kubernetes would delete its objects again, so no key was changed. \
+             Let the deletion finish, and start a new rewind. To write the objects anyway, add --allow-terminating",
+            escape_key(key)
+        )));
+    }
     if let Some(key) = refusal {
         return Ok(Some(format!(
             "Kubernetes would delete {} and its objects again, so no key was changed. To write it anyway, add \
@@ -68,15 +78,7 @@ pub(super) async fn refusal(
 }
 
 /// Objects are useless without their namespace or CRD.
-fn warn_of_untouched_keys(plan: &Plan) {
-    if let Some((key, _)) = &plan.summary.terminating_namespace
-        && plan.position(key).is_none()
-    {
-        say(&format!(
-            "Warning: {} is terminating, and Kubernetes deletes its objects. Let that finish, and start a new rewind.",
-            escape_key(key)
-        ));
-    }
+fn warn_of_missing_namespace(plan: &Plan) {
     let mut skipped = plan.skipped.iter();
     if let Some((_, key)) =
         skipped.find(|it| it.0 == Skip::DeletedLater && is_namespace_or_crd(&it.1))

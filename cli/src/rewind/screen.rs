@@ -186,7 +186,7 @@ pub(super) fn result(plan: &Plan, outcomes: &[Outcome]) -> (String, usize, usize
     });
     let verb = match plan.goal {
         Side::Past => "Rewound",
-        Side::Preview => "Restored",
+        Side::Preview => "Reverted",
     };
     let since = match changed {
         0 => String::new(),

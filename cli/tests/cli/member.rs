@@ -14,7 +14,7 @@ use prost::Message;
 use raftery_etcd_file::{Contents, Lease, Put, Record, SnapshotWriter};
 use raftery_proto::authpb::User;
 use raftery_proto::etcdserverpb::{
-    AuthStatusResponse, ResponseHeader, SnapshotResponse, StatusResponse,
+    AuthStatusResponse, RangeResponse, ResponseHeader, SnapshotResponse, StatusResponse,
 };
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{MoveState, Position, Progress, StepRequest, Users};
@@ -109,6 +109,15 @@ pub(crate) fn sending(file: &[u8], revision: i64, has_leader: bool) -> Router {
             "/etcdserverpb.Maintenance/Snapshot",
             post(async move || answer(&messages, Code::Ok)),
         )
+}
+
+/// Like [`sending`], and answers linearizable reads if it has a leader.
+pub(crate) fn saving(file: &[u8], revision: i64, has_leader: bool) -> Router {
+    let read = async move || match has_leader {
+        true => answer(&[RangeResponse::default()], Code::Ok),
+        false => answer::<RangeResponse>(&[], Code::Unavailable),
+    };
+    sending(file, revision, has_leader).route("/etcdserverpb.KV/Range", post(read))
 }
 
 /// Returns a member that answers, but denies each read.

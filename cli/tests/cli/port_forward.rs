@@ -25,7 +25,7 @@ use tower::ServiceExt;
 
 use crate::backup::await_note;
 use crate::first_release::page;
-use crate::member::{Imported, large_snapshot, refusing_reads, sending, snapshot};
+use crate::member::{Imported, large_snapshot, refusing_reads, saving, snapshot};
 use crate::mock::{
     CLUSTERS, certificates_for, complaint, failure, printed, raftery, raftery_with, serve,
     serve_tls, with_kubeconfig,
@@ -138,7 +138,7 @@ async fn transfers_survive_the_death_of_a_pod() -> Result<()> {
         Imported::default(),
         certificates_for(SERVICE)?,
     );
-    let port = serve_member(sending(&file, 4, true).merge(cluster.member(9)), &own, true).await?;
+    let port = serve_member(saving(&file, 4, true).merge(cluster.member(9)), &own, true).await?;
     let api = api_server(&json!({}), json!({"demo-client": secret(&own)}), port);
     let server = json!({"server": serve(api).await?});
     let dir = tempfile::tempdir()?;
@@ -238,7 +238,7 @@ async fn a_running_backup_reads_the_renewed_secret() -> Result<()> {
 
 #[tokio::test]
 async fn each_way_of_access_finds_its_certificates() -> Result<()> {
-    let member = || sending(&snapshot(&[(b"a", 1)]), 2, true);
+    let member = || saving(&snapshot(&[(b"a", 1)]), 2, true);
     let (operator, user) = (
         certificates_for(SERVICE)?,
         certificates_for("*.example.com")?,

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::mock::{CLUSTERS, failure, serve, with_kubeconfig};
 
 #[tokio::test]
-async fn variables_count_only_if_there_is_no_raft_cluster() -> Result<()> {
+async fn variables_count_unless_kubernetes_is_named() -> Result<()> {
     let listing =
         |items| serve(Router::new().route(CLUSTERS, get(Json(json!({ "items": items })))));
     let demo =
@@ -20,19 +20,18 @@ async fn variables_count_only_if_there_is_no_raft_cluster() -> Result<()> {
     let failing = serve(Router::new().fallback(failure(StatusCode::UNAUTHORIZED))).await?;
     let (typed, at_endpoint) = (format!("status --endpoint {other}"), "not a client port");
     for (server, line, expected) in [
-        (&demo, "status", "RaftCluster /demo"),
-        (&demo, "members", "The status lists no members"),
-        (&demo, "transfer a", "no member in namespace shop"),
+        (&demo, "status --exit-code", at_endpoint),
+        (&demo, "members", at_endpoint),
+        (&demo, "upgrade --finalize --yes", at_endpoint),
+        (&demo, "status demo", "RaftCluster /demo"),
+        (&demo, "members -n shop", "The status lists no members"),
+        (&demo, "transfer a -n shop", "no member in namespace shop"),
         (&demo, &typed, at_endpoint),
         (&demo, &format!("{typed} -n shop"), "not both"),
         (&empty, "status", at_endpoint),
         (&empty, "status demo", "has no RaftCluster"),
         (&other, "transfer a", at_endpoint),
-        (
-            &failing,
-            "transfer a",
-            "add --endpoint \"$RAFTERY_ENDPOINT\"",
-        ),
+        (&failing, "transfer a", at_endpoint),
     ] {
         let (_, kubeconfig) = with_kubeconfig(&json!({ "server": server }), &[])?;
         let mut file: Value = serde_json::from_slice(&std::fs::read(&kubeconfig)?)?;

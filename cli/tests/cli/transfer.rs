@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::member::{Imported, large_snapshot, sending, snapshot, snapshot_with_users};
+use crate::member::{Imported, large_snapshot, saving, snapshot, snapshot_with_users};
 use crate::mock::{certificates, complaint, printed, serve, serve_tls};
 
 const CLOSED: &str = "http://127.0.0.1:1";
@@ -53,6 +53,24 @@ async fn an_import_continues_on_the_next_endpoint() -> Result<()> {
         printed(run(&dir, &[&well], line).await?)?,
         format!("Already imported{summary}")
     );
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_import_bumps_the_revision_exactly_once_by_default() -> Result<()> {
+    // The second file has the compaction and the Raft index of `backup restore -o`.
+    let (served, bumped) = (snapshot(&[(b"a", 1), (b"b", 1)]), snapshot(&[(b"a", 1)]));
+    for (file, line, expected) in [
+        (&served, "import a.db", 1_000_000_000..=i64::MAX),
+        (&served, "import a.db --keep-revision", 3..=3),
+        (&bumped, "import a.db", 2..=2),
+    ] {
+        let member = serve(Imported::default().member(9)).await?;
+        let summary = printed(run(&directory(file)?, &[&member], line).await?)?;
+        let last_word = summary.trim_end().rsplit(' ').next().unwrap_or_default();
+        let revision: i64 = last_word.trim_end_matches('.').parse()?;
+        assert!(expected.contains(&revision), "{line}: {summary}");
+    }
     Ok(())
 }
 
@@ -179,7 +197,7 @@ async fn only_a_verified_snapshot_replaces_the_file() -> Result<()> {
     let (dir, file) = (directory(b"old")?, snapshot(&[(b"a", 1)]));
     let path = dir.path().join("a.db");
     let longer = large_snapshot();
-    let cut = serve(sending(&longer[..longer.len() - 32], 2, true)).await?;
+    let cut = serve(saving(&longer[..longer.len() - 32], 2, true)).await?;
     let error = complaint(run(&dir, &[&cut], "snapshot save a.db").await?)?;
     assert!(error.contains("SHA-256 doesn't match"), "{error}");
     assert_eq!(
@@ -187,7 +205,7 @@ async fn only_a_verified_snapshot_replaces_the_file() -> Result<()> {
         (b"old".to_vec(), 1)
     );
 
-    let well = serve(sending(&file, 2, true)).await?;
+    let well = serve(saving(&file, 2, true)).await?;
     let summary = printed(run(&dir, &[CLOSED, &cut, &well], "snapshot save a.db").await?)?;
     assert!(summary.ends_with(&format!("from {well}.\n")), "{summary}");
     assert_eq!(
@@ -199,18 +217,19 @@ async fn only_a_verified_snapshot_replaces_the_file() -> Result<()> {
 }
 
 #[tokio::test]
-async fn without_a_leader_the_highest_revision_is_saved() -> Result<()> {
+async fn without_a_quorum_only_a_named_member_is_saved() -> Result<()> {
     let (dir, file) = (directory(b"old")?, snapshot(&[(b"a", 1)]));
     let (old, new) = (
-        serve(sending(&file, 2, false)).await?,
-        serve(sending(&file, 3, false)).await?,
+        serve(saving(&file, 2, false)).await?,
+        serve(saving(&file, 3, false)).await?,
     );
-    let output = run(&dir, &[&old, &new, &old, CLOSED], "snapshot save a.db").await?;
-    let warning = String::from_utf8(output.stderr.clone())?;
-    assert!(
-        warning.contains(&format!("{new} has the newest data")),
-        "{warning}"
-    );
+    let all = [&*old, &new, &old, CLOSED];
+    let error = complaint(run(&dir, &all, "snapshot save a.db").await?)?;
+    assert!(error.ends_with(&format!("add --member {new}\n")), "{error}");
+    assert_eq!(fs::read(dir.path().join("a.db"))?, b"old");
+    let error = complaint(run(&dir, &all, "snapshot save a.db --member b").await?)?;
+    assert!(error.contains("client URL"), "{error}");
+    let output = run(&dir, &all, &format!("snapshot save a.db --member {new}")).await?;
     assert!(printed(output)?.ends_with(&format!("from {new}.\n")));
     Ok(())
 }

@@ -213,14 +213,14 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Members(slow_cpu), "CPU throttling", ["CPU starvation on all members", "60 ms", CONSOLE]),
         (Down(&[2]), "RafteryMemberDown", ["m2: unreachable", "http://m2:2380", WHY]),
         (Down(&[1, 3]), "RafteryNoLeader",
-            ["The quorum is lost", "best survivor is m2 (term 2, index 20)", "`raftery snapshot save 00000000-77.db --endpoint m2`"]),
+            ["The quorum is lost", "best survivor is m2 (term 2, index 20)", "`raftery snapshot save 00000000-77.db --member m2`"]),
         (Down(&[1, 2, 3]), "RafteryMemberDown", ["m1: unreachable", "connection refused", "`raftery ledger why m1 --endpoint m1`"]),
         // The alerts about members.
         (Members(|it| it.has_quorum = false), "RafteryNoLeader", ["No leader is elected", "3 of 3 voters", WATCH]),
         (Members(|it| (it.has_quorum, it.lost_values) = (false, 1)), "RafteryNoLeader", ["depends on a damaged member", "64 MiB", WATCH]),
         (Members(|it| on_m2(it, |it| it.is_serving = false)), "RafteryMemberBehind", ["m2: catching up", "caught up", WHY]),
         (Members(|it| on_m2(it, quarantine)),
-            "RafteryMemberQuarantined", ["m2: quarantined", "a proof", "`raftery snapshot save 00000000-77.db --endpoint m2`"]),
+            "RafteryMemberQuarantined", ["m2: quarantined", "a proof", "`raftery snapshot save 00000000-77.db --member m2`"]),
         (Members(restore_majority),
             "RafteryNoLeader", ["The quorum is lost", "Restored members (m1, m3) vote again", "start m2 with `--force-new-cluster"]),
         (Members(|it| on_m2(it, |it| it.lost_values = 2)), "RafteryStoreDamaged", ["Damaged store on m2", "values: 2", WATCH]),
@@ -234,7 +234,7 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Members(|it| {
             it.alarms = vec!["CORRUPT".to_owned()];
             it.all_alarms = vec![Alarm { kind: "CORRUPT".to_owned(), member: 2 }];
-        }), "RafteryDataCorrupt", ["inconsistent", "data of m2", "`raftery snapshot save 00000000-77.db --endpoint m2`"]),
+        }), "RafteryDataCorrupt", ["inconsistent", "data of m2", "`raftery snapshot save 00000000-77.db --member m2`"]),
         (Members(|it| it.members[1].standing = standing(-60, 90, -8, "slow_disk")), "RafteryMemberSlow", ["m2: penalised", "slow disk", WHY]),
         (Members(|it| it.members[1].shedding = Some(Shedding { delay_micros: 90_000, ..Shedding::default() })),
             "RafteryMemberShedding", ["m2: sheds clients", "90 ms", WHY]),

@@ -48,7 +48,7 @@ fn stopped_members_are_started_before_a_cluster_is_forced() {
         let parts = [
             "without losing a write: (1) start m1, m3.",
             "up to revision 7",
-            "(1) run `raftery snapshot save 00000000-7.db --endpoint m2`; (2) stop m1, m2, m3; \
+            "(1) run `raftery snapshot save 00000000-7.db --member m2`; (2) stop m1, m2, m3; \
              (3) run `rm -f '/my data/forced-lineage'`; (4) start m2 with `--force-new-cluster",
         ];
         assert_advises(&seen, "The quorum is lost", &parts);
@@ -92,7 +92,7 @@ fn a_quarantined_member_is_saved_before_it_is_replaced() {
         true
     });
     let parts = [
-        "(1) run `raftery snapshot save 00000000-7.db --endpoint m2`; (2) stop m2;",
+        "(1) run `raftery snapshot save 00000000-7.db --member m2`; (2) stop m2;",
         "member remove",
         "`touch '/my data/set-data-aside'`",
         REPLACE_M2,

@@ -97,6 +97,12 @@ pub enum ConfigError {
     /// A name that isn't valid in `--initial-cluster`.
     #[error("--name={0:?} must not be empty nor contain '=', ',' or white space")]
     Name(String),
+    /// A name that only an existing member may keep.
+    #[error(
+        "the name {0:?} of a new member must not contain white space, control characters, quotes, backslashes, \
+         backticks, '$', '=' or ','; choose another name"
+    )]
+    NewName(String),
     /// An empty list of URLs.
     #[error("--{flag} requires at least one URL")]
     NoUrl {

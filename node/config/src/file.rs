@@ -5,6 +5,7 @@ mod keys;
 use std::io;
 use std::path::Path;
 
+use raftery_fs::Text;
 use serde_yaml::Value;
 
 use self::keys::Keys;
@@ -29,9 +30,7 @@ pub(crate) fn parse_file(
     path: &Path,
     warnings: &mut Vec<String>,
 ) -> Result<(Options, OtherSettings), UsageError> {
-    let text =
-        raftery_fs::read_at_most(path, yaml_limits::MIB_MAX).and_then(|bytes| decode(&bytes));
-    let text = text.map_err(|error| UsageError::ReadFile {
+    let text = read(path).map_err(|error| UsageError::ReadFile {
         path: path.to_owned(),
         error,
     })?;
@@ -100,26 +99,16 @@ fn check_key(path: &Path, key: &str, options: &Options) -> Result<(), UsageError
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, as YAML prescribes. Drops the mark.
-fn decode(bytes: &[u8]) -> io::Result<String> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| invalid("invalid UTF-16; save the file as UTF-8".to_owned()))
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match std::str::from_utf8(rest) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(error) => {
-                let line = rest[..error.valid_up_to()].split(|b| *b == b'\n').count();
-                let why = format!("line {line} is not UTF-8; save the file as UTF-8");
-                Err(invalid(why))
-            }
-        },
+/// Refuses invalid bytes, which could be part of a name or a path.
+fn read(path: &Path) -> io::Result<String> {
+    let Text { text, is_lossy } = Text::read(path, yaml_limits::MIB_MAX)?;
+    let mut lines = (1..).zip(text.lines());
+    match lines.find(|(_, line)| is_lossy && line.contains(char::REPLACEMENT_CHARACTER)) {
+        Some((number, _)) => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("line {number} is not UTF-8; save the file as UTF-8"),
+        )),
+        None => Ok(text),
     }
 }
 

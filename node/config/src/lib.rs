@@ -56,7 +56,7 @@ pub use import::ImportConfig;
 pub use listen_url::{ListenAddress, ListenUrl, ListenUrls};
 pub use log::{LogConfig, LogOutput, LogOutputs, LogRotation};
 pub use names::Names;
-pub use node_config::NodeConfig;
+pub use node_config::{NodeConfig, check_new_name};
 pub use old_urls::modernize_url;
 pub use options::Options;
 pub use parse::{Invocation, parse};

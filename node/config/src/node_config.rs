@@ -7,6 +7,7 @@ use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use self::first_start::check_new_name;
 use crate::auth::AuthConfig;
 use crate::cluster_start::ClusterStart;
 use crate::compaction::AutoCompaction;
@@ -65,7 +66,7 @@ pub struct NodeConfig {
     pub initial_advertise_peer_urls: Vec<String>,
     /// Addresses for probes, metrics and the ledger. Disabled if empty.
     pub listen_metrics_urls: Vec<ListenUrl>,
-    /// Addresses for `/livez` and `/readyz` alone. Disabled if empty.
+    /// Addresses for `/livez`, `/readyz` and `/trafficz` alone. Disabled if empty.
     pub listen_probe_urls: Vec<ListenUrl>,
     /// Addresses of the admin service. Disabled if empty.
     pub listen_admin_urls: Vec<ListenUrl>,

@@ -148,8 +148,8 @@ options! {
         initial_advertise_peer_urls: Urls = "URLS",
         /// URLs to listen on for health checks, metrics and the ledger [default: disabled].
         listen_metrics_urls: ListenUrls = "URLS",
-        /// URLs to listen on for liveness and readiness probes. They serve only /livez and /readyz, without
-        /// details, and must use http [default: disabled].
+        /// URLs to listen on for liveness and readiness probes. They serve only /livez, /readyz and /trafficz,
+        /// without details, and must use http [default: disabled].
         listen_probe_urls: ListenUrls = "URLS",
         /// Also serve /metrics on --listen-probe-urls, without authentication. If no client URL uses TLS, also
         /// serve /health and /ledger there [default: false].

@@ -92,18 +92,8 @@ fn list<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> String {
 /// Returns a text as one word for bash, zsh and fish.
 #[must_use]
 pub fn shell_quote(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "-_./:@".contains(c))
-    {
-        return text.to_owned();
-    }
-    // Backslashes stand outside the quotes too, because fish interprets them inside.
-    let escape = |c| match c {
-        '\'' | '\\' => format!(r"'\{c}'"),
-        _ => String::from(c),
-    };
-    format!("'{}'", text.chars().map(escape).collect::<String>())
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(text);
+    quoted.expect("only NUL is ever refused").into_owned()
 }
 
 /// Returns a path as one word of a command that works in any directory.

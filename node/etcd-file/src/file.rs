@@ -155,7 +155,10 @@ impl EtcdFile {
     }
 
     /// Returns the index of the last Raft entry that is in the file.
-    pub(crate) fn consistent_index(&self) -> Result<u64, FileError> {
+    ///
+    /// # Errors
+    /// If the file is damaged.
+    pub fn consistent_index(&self) -> Result<u64, FileError> {
         let Some(value) = self.get("meta", "consistent_index")? else {
             return Ok(0);
         };

@@ -88,7 +88,10 @@ impl Archive {
         lineage: &str,
     ) -> Result<Self, ExportError> {
         let read = read_credentials(path).await;
-        let read = read.and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other));
+        let read = read.and_then(|it| match it.is_lossy {
+            true => Err(std::io::Error::other("it is not UTF-8; save it as UTF-8")),
+            false => Ok(it.text),
+        });
         // The error for a missing file would quote the password.
         if read.is_err() && path.to_string_lossy().contains("://") {
             let why = "expected the path of a file, but got a connection string; save it in a file";

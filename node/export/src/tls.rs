@@ -43,9 +43,9 @@ impl MongodbTls {
     }
 }
 
-pub(crate) async fn read_credentials(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
+pub(crate) async fn read_credentials(path: &std::path::Path) -> std::io::Result<raftery_fs::Text> {
     let path = path.to_owned();
-    let read = move || raftery_fs::read_at_most(&path, raftery_fs::CREDENTIALS_MIB_MAX);
+    let read = move || raftery_fs::Text::read(&path, raftery_fs::CREDENTIALS_MIB_MAX);
     tokio::task::spawn_blocking(read).await?
 }
 

@@ -5,7 +5,8 @@
 //! so that tests and the simulator can lose, tear, corrupt and refuse each operation.
 //!
 //! This crate knows nothing about file formats. It only offers what both formats share: [`le`]
-//! reads their integers, and [`small`] replaces small files atomically. [`read_at_most`] reads the files that users name.
+//! reads their integers, and [`small`] replaces small files atomically. [`Text`] and [`read_at_most`] read the files
+//! that users name.
 
 mod fs;
 pub mod le;
@@ -20,4 +21,4 @@ pub use fs::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error, path_error, sector
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
 #[cfg(target_os = "linux")]
 pub use real::{RealFile, RealFs};
-pub use settings_file::{CREDENTIALS_MIB_MAX, read_at_most};
+pub use settings_file::{CREDENTIALS_MIB_MAX, Text, read_at_most};

@@ -28,7 +28,7 @@ mod sender_test;
 pub use self::batches::{RECORD_OVERHEAD_BYTES, encode};
 pub use self::error::{SendError, SourceError};
 pub use self::memory::{FitError, ImportMemory};
-pub use self::obstacles::{Obstacle, RECORD_BYTES_MAX, quota_warning};
+pub use self::obstacles::{OVER_QUOTA, Obstacle, RECORD_BYTES_MAX, quota_warning};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
 pub use self::send::{send, send_within};

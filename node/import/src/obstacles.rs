@@ -149,7 +149,11 @@ pub(crate) fn describe_large_write(
     )
 }
 
-/// A cluster accepts an import that exceeds its quota a little. Returns the warning for such an import.
+/// The error of a command whose import has finished with `exceeds_quota`.
+pub const OVER_QUOTA: &str = "the cluster has all the data, but it exceeds the quota, so the cluster rejects writes with \
+    NOSPACE. Raise --quota-backend-bytes or spec.storage.quota, or delete keys and compact";
+
+/// A cluster accepts an import that exceeds its quota a little. Returns the warning for a node that imports a file.
 #[must_use]
 pub fn quota_warning(bytes: u64, quota_bytes: u64) -> Option<String> {
     (1..bytes).contains(&quota_bytes).then(|| {

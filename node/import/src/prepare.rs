@@ -162,6 +162,13 @@ impl Prepared {
         Self::check(file, None, options, on_progress)
     }
 
+    /// Returns true if a restore has written the file with a bumped revision, and no cluster has served it since.
+    #[must_use]
+    pub fn is_bumped(&self) -> bool {
+        self.source.compact_revision == self.source.revision
+            && self.file.consistent_index().is_ok_and(|index| index == 1)
+    }
+
     /// Returns a hash of the users and roles that doesn't depend on passwords; `None` if none are imported.
     #[must_use]
     pub fn users_hash(&self) -> Option<u32> {

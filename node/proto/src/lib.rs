@@ -28,6 +28,9 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors"
 /// With this metadata, `Maintenance.Snapshot` sends only leases and users. etcd ignores it.
 pub const SNAPSHOT_WITHOUT_KEYS: &str = "raftery-without-keys";
 
+/// With this metadata, `Maintenance.Snapshot` also succeeds on a member that has a leader, but cannot catch up.
+pub const SNAPSHOT_MAY_LAG: &str = "raftery-may-lag";
+
 /// The errors of a quarantined member contain this text, and so does an entry of `errors` in its `Maintenance.Status`.
 pub const QUARANTINED: &str = "this member is quarantined";
 

@@ -262,6 +262,28 @@ impl Handle {
         }
     }
 
+    /// Like [`Handle::linearizable_barrier`], for reads that must also work without a quorum and in quarantine. It
+    /// outlasts an election.
+    ///
+    /// # Errors
+    /// If this member has a leader, but does not catch up in time.
+    pub async fn catch_up_if_led(&self) -> Result<(), RequestError> {
+        let leaderless = async {
+            self.leader_lost().await;
+            // The signal ends only some time after an election.
+            if self.has_leader() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            confirmed = self.linearizable_barrier() => match confirmed {
+                Err(RequestError::NoLeader | RequestError::Quarantined) => Ok(()),
+                confirmed => confirmed,
+            },
+            () = leaderless => Ok(()),
+        }
+    }
+
     /// Returns the header for a response that is sent now.
     #[must_use]
     pub fn header(&self) -> Header {

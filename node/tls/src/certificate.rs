@@ -157,7 +157,8 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, String> {
-        let encoded: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
+        let pem = raftery_fs::Text::decode(pem).text;
+        let encoded: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
         // The parser's message may quote a line of a key.
         Self::new(encoded.map_err(|_| "the PEM text is malformed or incomplete")?)
     }

@@ -222,7 +222,8 @@ impl Content for RevokedSerials {
 
     fn parse(contents: &[Vec<u8>]) -> Result<Self, String> {
         const MALFORMED: &str = "no complete revocation list in PEM or DER format found";
-        let lists = CertificateRevocationListDer::pem_slice_iter(&contents[0]);
+        let pem = raftery_fs::Text::decode(&contents[0]).text;
+        let lists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes());
         let mut lists: Vec<_> = lists.collect::<Result<_, _>>().map_err(|_| MALFORMED)?;
         if lists.is_empty() {
             lists.push(contents[0].clone().into());

@@ -117,6 +117,20 @@ impl Files {
 
 #[tokio::test]
 #[ignore = "needs openssl; `make test` runs it"]
+async fn files_work_with_byte_order_marks() {
+    let files = Files::new();
+    files.root("second", P256);
+    files.issue("client", "second", HOST);
+    let marked = |file| format!("\u{feff}{}", files.read(file));
+    files.write("bundle.crt", &(marked("ca.crt") + &marked("second.crt")));
+    for file in ["server.crt", "server.key"] {
+        files.write(file, &marked(file));
+    }
+    files.connect("client", "server", "bundle").await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
 async fn keys_work_without_their_public_half() {
     let files = Files::new();
     for curve in [P256, P384] {

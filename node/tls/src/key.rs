@@ -14,8 +14,9 @@ use crate::unsupported::{self, KeyUse};
 /// Returns the key in `pem` with its chain, or why it can't be used. No message quotes the key.
 pub(crate) fn load(pem: &[u8], chain: &Chain) -> Result<CertifiedKey, String> {
     let (encoded, described) = (&chain.encoded[0], &chain.described[0]);
-    let labelled = PrivateKeyDer::from_pem_slice(pem).map_err(|_| {
-        if pem.windows(9).any(|word| word == b"ENCRYPTED") {
+    let pem = raftery_fs::Text::decode(pem).text;
+    let labelled = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+        if pem.contains("ENCRYPTED") {
             "the key is encrypted; decrypt it with `openssl pkey`"
         } else {
             "no private key in PEM format found"

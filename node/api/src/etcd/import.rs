@@ -131,6 +131,7 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
         done_bytes: progress.done_bytes,
         total_bytes: progress.total_bytes,
         is_finished: progress.is_finished,
+        exceeds_quota: progress.is_finished && handle.import_exceeds_quota(source),
         revision: handle.header().revision,
         ..pb::Progress::default()
     })

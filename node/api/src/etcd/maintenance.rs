@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use futures::stream::{self, BoxStream, StreamExt};
 use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use raftery_proto::SNAPSHOT_WITHOUT_KEYS;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::maintenance_server::Maintenance;
+use raftery_proto::{SNAPSHOT_MAY_LAG, SNAPSHOT_WITHOUT_KEYS};
 use raftery_raft::{MemberId, RoleKind};
 use raftery_replica::availability::Availability;
 use raftery_replica::error::RequestError;
@@ -201,7 +201,8 @@ impl Maintenance for MaintenanceService {
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let has_keys = !request.metadata().contains_key(SNAPSHOT_WITHOUT_KEYS);
-        let (header, snapshot) = client_of(&request)?.snapshot(has_keys).await?;
+        let may_lag = request.metadata().contains_key(SNAPSHOT_MAY_LAG);
+        let (header, snapshot) = client_of(&request)?.snapshot(has_keys, may_lag).await?;
         let responses = stream::unfold(snapshot, move |mut snapshot| async move {
             let response = snapshot.next().await?.map(|chunk| pb::SnapshotResponse {
                 header: Some(convert::header(&header, header.revision)),

@@ -22,7 +22,17 @@ impl Quotas for QuotasService {
         &self,
         request: Request<pb::ListRequest>,
     ) -> Result<Response<pb::Report>, Status> {
-        let (client, pb::ListRequest { prefix, limit }) = open(request)?;
+        let (
+            client,
+            pb::ListRequest {
+                prefix,
+                limit,
+                serializable,
+            },
+        ) = open(request)?;
+        if !serializable && client.handle().is_open() {
+            client.handle().catch_up_if_led().await?;
+        }
         let limit = if limit == 0 { u32::MAX } else { limit };
         let found = client.prefix_quotas(prefix, limit as usize).await?;
         let report = report(client.handle(), found);

@@ -143,7 +143,7 @@ fn doubtful_content_is_refused_with_its_place() {
             b"name: a\n# Z\xfcrich",
             "line 2 is not UTF-8; save the file as UTF-8",
         ),
-        (b"\xff\xfea", "invalid UTF-16; save the file as UTF-8"),
+        (b"\xff\xfea", "line 1 is not UTF-8; save the file as UTF-8"),
         (
             b"name: a\n---\nname: b",
             "the file has more than one YAML document; remove the line \"---\" between them",

@@ -13,6 +13,16 @@ use crate::url::{has_tls, socket_of, split_url};
 /// Returns the addresses of a host.
 type Lookup<'a> = &'a dyn Fn(&str) -> io::Result<Vec<IpAddr>>;
 
+/// Refuses a name that would break the lists and the commands in which it is printed. Names that a cluster has
+/// stored already are not checked.
+pub fn check_new_name(name: &str) -> Result<(), ConfigError> {
+    let is_unsafe = |c: char| c.is_control() || c.is_whitespace() || "=,'\"\\$`".contains(c);
+    match name.contains(is_unsafe) {
+        true => Err(ConfigError::NewName(name.to_owned())),
+        false => Ok(()),
+    }
+}
+
 impl NodeConfig {
     /// Returns the first reason why a node without data must not start. Blocks while it looks up host
     /// names, which it does only if two spellings of this node's peer URLs differ.

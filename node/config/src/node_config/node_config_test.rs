@@ -212,6 +212,19 @@ fn a_wildcard_leaves_the_other_ip_version_to_other_urls() {
 }
 
 #[test]
+fn only_a_stored_name_may_be_unsafe_to_paste() {
+    for name in ["db$(a)", "db`3", "it's", "a\"b", "a\\b", "a\u{1b}b"] {
+        let options = Options {
+            name: Some(name.to_owned()),
+            ..Options::default()
+        };
+        NodeConfig::from_options(options).expect("valid for a node with data");
+        assert!(check_new_name(name).is_err(), "{name}");
+    }
+    assert_eq!(check_new_name("zürich-1.example.com"), Ok(()));
+}
+
+#[test]
 fn months_are_accepted_with_a_warning() {
     let warnings = |retention: &str| {
         let options = Options {

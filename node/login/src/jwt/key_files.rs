@@ -62,7 +62,7 @@ pub(super) fn read(option: &str, path: &Path) -> Result<Vec<u8>, String> {
 
 /// Returns the first block of a file whose label ends with one of `labels`.
 pub(super) fn read_pem(option: &str, path: &Path, labels: &[&str]) -> Result<Vec<u8>, String> {
-    let text = String::from_utf8_lossy(&read(option, path)?).replace('\u{feff}', "");
+    let text = raftery_fs::Text::decode(&read(option, path)?).text;
     let path = path.display();
     if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
         return Err(format!(

@@ -57,14 +57,23 @@ struct Output {
 }
 
 impl Client {
-    /// Begins a snapshot of what this member has applied. It needs no quorum. Waits until earlier snapshots
-    /// have ended. Without `has_keys`, it has only leases and users.
+    /// Begins a snapshot. If there is a quorum, it has all acknowledged writes. Otherwise it has what this member has
+    /// applied, which may be their only copy. Waits until earlier snapshots have ended. Without `has_keys`, it has
+    /// only leases and users.
     ///
     /// # Errors
-    /// If the cluster isn't open, or the client lacks the right.
-    pub async fn snapshot(&self, has_keys: bool) -> Result<(Header, SnapshotStream), RequestError> {
+    /// If the cluster isn't open, or the client lacks the right. Unless `may_lag`, also if this member cannot catch up.
+    pub async fn snapshot(
+        &self,
+        has_keys: bool,
+        may_lag: bool,
+    ) -> Result<(Header, SnapshotStream), RequestError> {
         let running = Arc::clone(self.handle().running_and_open()?);
         self.authorize(Need::Backup).await?;
+        let caught_up = self.handle().catch_up_if_led().await;
+        if !may_lag {
+            caught_up?;
+        }
         // If the damage stays, the snapshot fails with the details.
         if has_keys {
             RepairWait::default().for_store(&running.shared).await;

@@ -134,6 +134,17 @@ impl Handle {
         if is_new {
             check_memory(running, &step).await?;
             self.check_step(&step).await?;
+            // The periodic check would leave a moment in which the open cluster looks writable.
+            if let ImportStep::Finish { source, .. } | ImportStep::FinishWithUsers { source, .. } =
+                step
+                && self.import_exceeds_quota(source)
+            {
+                let (id, has_space) = (running.me.id.0, false);
+                running
+                    .proposer
+                    .replicate(&Command::ReportSpace { id, has_space })
+                    .await?;
+            }
             match running.proposer.replicate(&Command::Import(step)).await? {
                 (_, Outcome::Import(result)) => result?,
                 _ => return Err(RequestError::LeaderChanged),
@@ -141,6 +152,19 @@ impl Handle {
         }
         let progress = ImportProgress::of(&*running.read_state_between_entries().await);
         Ok(progress.ok_or(ImportError::NotAwaited)?)
+    }
+
+    /// Returns true if the imported data exceeds the quota, and no compaction will make room. A bump drops the history.
+    #[must_use]
+    pub fn import_exceeds_quota(&self, source: ImportSource) -> bool {
+        self.running().is_ok_and(|running| {
+            let (quota, live_bytes) = (running.quota(), running.shared.live_bytes());
+            let bytes = match source.bump {
+                0 => running.shared.logical_bytes(),
+                _ => live_bytes,
+            };
+            !quota.fits(bytes, 0) && quota.bytes_to_free(bytes, live_bytes).is_none()
+        })
     }
 
     /// Begins an import, or says where it continues, if the cluster can take these users at its end.

@@ -48,7 +48,7 @@ async fn a_saved_snapshot_is_imported_with_its_revisions() -> Outcome {
     // Removing the field neither opens the cluster nor restarts a pod.
     target.patch(&json!({ "bootstrap": null })).await?;
     wait_for_event(&target, "BootstrapIgnored", "keeps waiting").await?;
-    plugin(&target, &["import", "target", &file]).await?;
+    plugin(&target, &["import", "target", &file, "--keep-revision"]).await?;
     target.settled(READY_LIMIT).await?;
     let import = target.status().await?.import;
     assert_eq!(import["phase"], "Finished");

@@ -7,6 +7,7 @@ mod beside_data;
 mod directories;
 mod dropped_users;
 pub(crate) mod etcds;
+mod freshness;
 pub(crate) mod history;
 mod interruptions;
 mod old_settings;
@@ -55,10 +56,12 @@ async fn import_status(node: &Node) -> Result<ImportStatus> {
     status.import.context("the status has no import")
 }
 
-/// Returns the command `raftery import`.
+/// Returns the command `raftery import`. It keeps the revision, which the tests compare, unless `flags` bump it.
 fn importer(node: &Node, path: &Path, flags: &[&str]) -> Result<Command> {
     let mut command = isolated(&environment::raftery()?);
     command.arg("import").arg(path).args(flags);
+    let bumps = flags.iter().any(|it| it.starts_with("--bump-revision"));
+    command.args((!bumps).then_some("--keep-revision"));
     command.args(["--endpoint", &node.client_url()]);
     Ok(command)
 }

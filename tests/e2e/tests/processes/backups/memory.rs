@@ -48,7 +48,7 @@ async fn the_printed_limit_completes_a_restore() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_restore_above_the_quota_warns() -> Outcome {
+async fn only_a_restore_above_the_quota_fails() -> Outcome {
     let (source, backup) = (single().await?, Backup::in_directory()?);
     write_large(&source.nodes[0], "large", 8).await?;
     back_up(&backup, &source, 0..1).await?;
@@ -56,8 +56,19 @@ async fn only_a_restore_above_the_quota_warns() -> Outcome {
         let mut target = quick_cluster(1)?;
         target.set("quota-backend-bytes", quota);
         start_waiting(&mut target).await?;
-        let notes = backup.restore_into(&target, &[]).await?.notes;
-        assert_eq!(notes.contains("NOSPACE"), is_full, "{notes}");
+        let error = backup.restore_into(&target, &[]).await.err();
+        let error = error.map(|it| format!("{it:#}"));
+        let lacks_space = error.as_ref().map(|it| it.contains("NOSPACE"));
+        assert_eq!(lacks_space, is_full.then_some(true), "{error:?}");
+        assert_eq!(
+            target.nodes[0]
+                .client()
+                .await?
+                .get("large/7", None)
+                .await?
+                .count(),
+            1
+        );
         let mut client = target.nodes[0].client().await?;
         assert_eq!(client.put("key", "value", None).await.is_err(), is_full);
     }

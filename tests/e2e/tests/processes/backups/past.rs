@@ -233,18 +233,28 @@ async fn a_tenant_gets_only_its_own_keys_and_leases() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prefix_without_its_slash_causes_a_warning() -> Outcome {
+async fn a_prefix_without_its_slash_writes_no_neighbour() -> Outcome {
     let (cluster, backup) = (single().await?, Backup::in_directory()?);
     let mut client = cluster.nodes[0].client().await?;
     for key in ["/shop/order", "/shop2/password", "/locks/job-1"] {
         client.put(key, "", None).await?;
     }
     back_up(&backup, &cluster, 0..1).await?;
+    for line in [
+        "backup restore ./objects --prefix /shop -o a.db",
+        "rewind --prefix /shop --revision 2 --exact --yes",
+    ] {
+        let error = output(&cluster, &backup, line).await.err();
+        let error = error.map(|it| it.to_string()).unwrap_or_default();
+        let advice = "--prefix=/shop/. To select both, use --match='/shop**'";
+        assert!(error.contains(advice), "{line}: {error}");
+    }
+    assert!(!backup.path("a.db").exists());
+    assert_eq!(client.get("/shop2/password", None).await?.count(), 1);
     for (line, warns) in [
-        ("backup restore ./objects --prefix /shop -o a.db", true),
+        ("backup restore ./objects --match /shop** -o a.db", false),
         ("backup restore ./objects --prefix /shop/ -o b.db", false),
         ("history --prefix /shop", true),
-        ("rewind --prefix /shop --revision 3 --dry-run", true),
         ("get /shop --prefix", true),
         ("del /shop --prefix", true),
         ("del /locks/job- --prefix", false),

@@ -127,7 +127,14 @@ async fn users_see_only_their_prefixes_and_change_nothing() -> Outcome {
     ] {
         let (prefix, limit) = (prefix.into(), 1);
         let report = client
-            .list(with_token(token, ListRequest { prefix, limit })?)
+            .list(with_token(
+                token,
+                ListRequest {
+                    prefix,
+                    limit,
+                    serializable: false,
+                },
+            )?)
             .await?
             .into_inner();
         assert_eq!(key_counts(&report), expected);

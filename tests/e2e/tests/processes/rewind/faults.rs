@@ -288,7 +288,7 @@ async fn a_rewind_continues_after_a_failover() -> Outcome {
     );
     assert_eq!(fixture.data().await?, past);
     fixture
-        .expect("--undo p --yes", 0, "Restored 5 of 5 keys")
+        .expect("--undo p --yes", 0, "Reverted 5 of 5 keys")
         .await?;
     assert_eq!(fixture.data().await?, Data::new());
     Ok(())

@@ -126,8 +126,27 @@ async fn keys_that_are_deleted_again_return_from_the_plan() -> Outcome {
         .await?;
     fixture.delete_all().await?;
     fixture
-        .expect("--undo p -y", 0, "Restored 12 of 12 keys.\n")
+        .expect("--undo p -y", 0, "Reverted 12 of 12 keys.\n")
         .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn objects_of_a_terminating_namespace_need_a_flag() -> Outcome {
+    let mut fixture = Fixture::start(Program::Raftery, 1, &[]).await?;
+    let (namespace, pod) = ("/registry/namespaces/a", "/registry/pods/a/a");
+    for key in [namespace, pod] {
+        fixture.set(key, Some("{}")).await?;
+    }
+    let revision = fixture.revision().await?;
+    let terminating = r#"{"metadata":{"deletionTimestamp":"2027-01-05T10:00:00Z"}}"#;
+    fixture.set(namespace, Some(terminating)).await?;
+    fixture.set(pod, None).await?;
+    let line = format!("--prefix /registry/ --revision {revision} --yes");
+    fixture.expect(&line, 1, "add --allow-terminating").await?;
+    assert_eq!(fixture.client.get(pod, None).await?.count(), 0);
+    let line = format!("{line} --allow-terminating");
+    fixture.expect(&line, 0, "Rewound 1 of 1").await?;
     Ok(())
 }
 

@@ -49,7 +49,10 @@ async fn an_import_that_cannot_fit_is_never_begun() -> Outcome {
     })
     .await?;
     let mut import = tokio::process::Command::new(environment::raftery()?);
-    import.arg("import").arg(&file).kill_on_drop(true);
+    import
+        .args(["import", "--keep-revision"])
+        .arg(&file)
+        .kill_on_drop(true);
     import.arg("--endpoints").arg(node.client_url());
     let error = String::from_utf8_lossy(&import.output().await?.stderr).into_owned();
     assert!(is_refusal(&error), "{error}");

@@ -1,15 +1,13 @@
 //! What an import counts against the quota.
 
-use anyhow::ensure;
 use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::wait;
 
 use super::etcds::Etcd;
 use super::history::{write_large, write_random};
 use super::refusals::check_import_fails;
 use super::view::{Digest, View};
-use super::{BUMP, TIMEOUT, import, importer, start, start_waiting, text};
+use super::{BUMP, import, importer, start, start_waiting, text};
 
 const QUOTA: &str = "quota-backend-bytes";
 
@@ -31,8 +29,8 @@ async fn data_above_the_quota_is_imported_with_an_alarm() -> Outcome {
     let output = tokio::process::Command::from(importer(&sent.nodes[0], &file, &[])?).output();
     let output = output.await?;
     let notes = String::from_utf8(output.stderr)?;
-    assert!(output.status.success(), "{notes}");
-    assert!(notes.contains("the quota is 3000000, so"), "{notes}");
+    assert_eq!(output.status.code(), Some(1), "{notes}");
+    assert!(notes.contains("rejects writes with NOSPACE"), "{notes}");
     copied.set(QUOTA, "3000000");
     copied.set("import-file", &text(&file));
     start(&mut copied).await?;
@@ -40,11 +38,7 @@ async fn data_above_the_quota_is_imported_with_an_alarm() -> Outcome {
     for cluster in [sent, copied] {
         digest.check(&cluster.nodes).await?;
         let etcdctl = cluster.etcdctl();
-        let has_alarm = async || {
-            ensure!(etcdctl.run(&["alarm", "list"]).await?.contains("NOSPACE"));
-            Ok(())
-        };
-        wait::until("the member lacks space", TIMEOUT, has_alarm).await?;
+        assert!(etcdctl.run(&["alarm", "list"]).await?.contains("NOSPACE"));
         let refusal = etcdctl.run(&["put", "key", "value"]).await;
         assert!(refusal.is_err_and(|it| it.to_string().contains("space exceeded")));
         etcdctl.run(&["del", "large", "--prefix"]).await?;

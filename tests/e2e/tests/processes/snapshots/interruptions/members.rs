@@ -176,7 +176,7 @@ async fn full_disks_stop_an_import_until_a_quorum_has_room() -> Outcome {
         volume.leave_free(VOLUME_BYTES)?;
     }
     let mut command = isolated(&environment::raftery()?);
-    command.arg("import").arg(&saved.file);
+    command.args(["import", "--keep-revision"]).arg(&saved.file);
     command.env("ETCDCTL_ENDPOINTS", urls.join(","));
     trial
         .watched(async { run(command).await.map(drop) })
