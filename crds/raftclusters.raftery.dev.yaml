@@ -1598,7 +1598,7 @@ spec:
                   adaptiveTimers:
                     description: |-
                       Whether members shorten both timeouts according to measured round-trip times, scheduling
-                      delays and fsync durations. Default: true.
+                      delays and fsync durations. Default: true if electionTimeout is 1s.
                     type: boolean
                   autoCompaction:
                     description: |-

@@ -153,7 +153,7 @@ impl Watch {
             };
             let response = response?.ok_or_else(|| Status::unavailable("the watch has ended"))?;
             let watch_id = response.watch_id;
-            if response.compact_revision > 0 {
+            if response.is_compacted() {
                 return Err(Status::out_of_range(COMPACTED));
             } else if response.canceled {
                 if response.created || watch_id == WATCH_ID {

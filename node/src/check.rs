@@ -30,6 +30,9 @@ pub(crate) fn run(config: NodeConfig, ignored: &[String]) -> ExitCode {
     for warning in config.warnings.iter().chain(&config.tls.warnings) {
         print(&format!("Warning: {warning}"));
     }
+    for kept in &config.kept_overrides {
+        print(&format!("Warning: {kept}"));
+    }
     if !ignored.is_empty() {
         print(&format!(
             "These settings have no effect: {}",

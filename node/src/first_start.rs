@@ -1,7 +1,7 @@
 //! What only a node without data checks. Such faults don't stop a member: its cluster may need it.
 
 use raftery_config::{ClusterStart, ClusterState, ConfigError, NodeConfig};
-use tracing::{error, warn};
+use tracing::warn;
 
 use crate::bootstrap::Beginning;
 use crate::discovery::{discover, peer_server_name};
@@ -30,9 +30,6 @@ pub(crate) async fn check(config: &NodeConfig, has_data: bool) -> Result<FirstSt
         peer_server_name: None,
     };
     if has_data {
-        for harmful in &config.harmful_overrides {
-            error!("{harmful}. The node starts only because it has data");
-        }
         if config.import.bump_revision > 0 && !config.force_new_cluster && !has_source(config) {
             warn!(
                 "--bump-revision is ignored: on a member with data, it needs --force-new-cluster"

@@ -14,6 +14,7 @@ mod first_start;
 mod foreign_data;
 mod import;
 mod incarnation;
+mod kept_overrides;
 mod listing;
 mod log;
 mod marker;
@@ -67,7 +68,8 @@ pub fn main() -> ExitCode {
         arguments.remove(1);
     }
     let reset = ResetOrder::take(&mut arguments);
-    let parsed = raftery_config::parse(arguments, std::env::vars_os());
+    let parsed =
+        raftery_config::parse_keeping(arguments, std::env::vars_os(), &kept_overrides::is_kept);
     let (config, ignored) = match parsed {
         Ok(Invocation::Run { config, ignored }) => (*config, ignored),
         Ok(Invocation::Print(text)) => {

@@ -26,8 +26,8 @@ use crate::error::RunError;
 use crate::first_start::FirstStart;
 use crate::roster::Roster;
 use crate::{
-    bootstrap, conversion, first_start, foreign_data, import, marker, open_files, rejoin, restored,
-    set_aside, stale_flags, systemd,
+    bootstrap, conversion, first_start, foreign_data, import, kept_overrides, marker, open_files,
+    rejoin, restored, set_aside, stale_flags, systemd,
 };
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
@@ -87,6 +87,7 @@ async fn run_node(
     config.start = first.config.start.clone();
     let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
         .map_err(RunError::DataDir)?;
+    kept_overrides::record(&config);
     // Nobody follows etcd's runbooks on the operator's volumes.
     if config.start != ClusterStart::Managed {
         marker::renew(&RealFs, &config.data_dir, log.is_none());
@@ -102,8 +103,11 @@ async fn run_node(
     let metrics = Arc::new(Metrics::new());
     let (assignments, mut assignments_in) = mpsc::channel(1);
     let handle = Handle::new(config.clone(), incarnation, metrics, assignments);
+    kept_overrides::report(&handle);
     let announcing = tls.clone().announce_regularly(handle.clone());
     let _announcing = AbortOnDropHandle::new(tokio::spawn(announcing));
+    let following = tls.clone().follow_members(handle.clone());
+    let _following = AbortOnDropHandle::new(tokio::spawn(following));
     let old_lineage = log.as_ref().map(|(_, it)| it.identity.lineage);
     let data = log.map(|log| OpenedData::open(&config, log)).transpose()?;
     // Tokio panics if it has no blocking thread and can't start one. So it gets one before the member's own threads

@@ -27,11 +27,12 @@ use crate::marker::{RECORD_FILE, RETIRED_DIR};
 
 const UNFINISHED_DIR: &str = "set-aside.new";
 /// The files of one member, besides its log. Certificates and the reserved space serve the next member too.
-const OWN_NAMES: [&str; 15] = [
+const OWN_NAMES: [&str; 16] = [
     "store",
     RETIRED_DIR,
     RECORD_FILE,
     INCARNATION_FILE,
+    crate::kept_overrides::RECORD_FILE,
     BOOT_COUNT_FILE,
     FORCED_LINEAGE_FILE,
     VOLUME_RECORD_FILE,

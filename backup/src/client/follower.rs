@@ -183,7 +183,7 @@ impl Follower {
         answer: Result<Option<pb::WatchResponse>, Status>,
     ) -> Result<Vec<Revision>, FollowError> {
         let status = match answer {
-            Ok(Some(answer)) if answer.compact_revision > 0 => {
+            Ok(Some(answer)) if answer.is_compacted() => {
                 return Err(FollowError::Broken(
                     self.assembler.compacted(answer.compact_revision),
                 ));

@@ -126,9 +126,7 @@ async fn open(
 async fn next(responses: &mut Streaming<WatchResponse>) -> Result<WatchResponse, Status> {
     match responses.message().await? {
         None => Err(Status::unavailable("the member has closed the stream")),
-        Some(it) if it.canceled && it.compact_revision == 0 => {
-            Err(Status::aborted(it.cancel_reason))
-        }
+        Some(it) if it.canceled && !it.is_compacted() => Err(Status::aborted(it.cancel_reason)),
         Some(response) => Ok(response),
     }
 }

@@ -9,6 +9,7 @@
 mod admission;
 mod ending;
 mod login;
+mod message_count;
 mod meter;
 mod small_call;
 mod summary;
@@ -167,7 +168,9 @@ impl Entrance {
     }
 
     /// Answers a request that is no gRPC call.
-    pub(crate) async fn call_http(&self, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn call_http(&self, mut request: Request<Body>) -> Response<Body> {
+        let login = login::of_http(&self.port.logins, &self.certificate, request.headers());
+        request.extensions_mut().insert(login);
         // No HTTP endpoint reads a body.
         let call = self.port.http.clone().call(request.map(|_| Body::empty()));
         let Ok(answer) = self.caller.scope(call).await;
@@ -333,6 +336,7 @@ impl Entrance {
                 request.extensions_mut().insert(moves);
             }
             request = login::extending_token(&port.logins, method, request);
+            request = request.map(|body| self.meters.counting_messages(method, body));
         }
         let request = request.map(|body| {
             let body = counting(Arc::clone(account), body);

@@ -11,7 +11,8 @@
 //! | `/metrics` | x | x | Prometheus text |
 //! | `/ledger` | x | x | batches of verdicts and intervals as JSON |
 //!
-//! None of these needs a user when authentication is on, so none may show a key or a value.
+//! None of these needs a user when authentication is on, so none may show a key or a value. Only root and monitoring
+//! get the metrics that name clients.
 //!
 //! The probe port is open to anyone. It has only `/livez`, `/readyz` and `/trafficz`, and tells no reasons. With
 //! `--probe-metrics`, it also has `/metrics`, and if no client URL has TLS, `/health` and `/ledger`.
@@ -38,6 +39,8 @@ use raftery_config::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use raftery_ledger::{LedgerPage, MemberJson};
 use raftery_raft::MemberId;
 use raftery_replica::handle::{Handle, LedgerPart};
+use raftery_state::auth::Login;
+use raftery_tls::Remote;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
@@ -101,7 +104,7 @@ pub fn probe_router(handle: Handle, tls: NodeTls) -> Router {
     };
     let (page, own_tls) = (Arc::new(SharedResult::default()), tls.clone());
     let metrics = |State(handle): State<Handle>| async move {
-        let encoded = metrics_page(handle, own_tls).boxed();
+        let encoded = metrics_page(handle, own_tls, Login::Anonymous).boxed();
         metrics_response(page.get(Instant::now(), encoded).await)
     };
     let mut router = Router::new()
@@ -242,8 +245,18 @@ pub(crate) async fn version() -> Response {
     .into_response()
 }
 
-async fn metrics(State(handle): State<Handle>, Extension(tls): Extension<NodeTls>) -> Response {
-    metrics_response(metrics_page(handle, tls).await)
+/// The client port establishes a login. The metrics port knows only the certificate.
+async fn metrics(
+    State(handle): State<Handle>,
+    Extension(tls): Extension<NodeTls>,
+    login: Option<Extension<Login>>,
+    client: Option<Extension<Remote>>,
+) -> Response {
+    let name = client
+        .as_ref()
+        .map_or("", |it| &it.certificate().common_name);
+    let scraper = login.map_or_else(|| Login::of_certificate(name), |it| it.0);
+    metrics_response(metrics_page(handle, tls, scraper).await)
 }
 
 fn metrics_response(page: Bytes) -> Response {

@@ -34,7 +34,7 @@ use raftery_replica::pool::Pool;
 use tonic::Status;
 
 use self::answers::Form;
-pub(crate) use self::browsers::may_call_grpc;
+pub(crate) use self::browsers::{may_call_grpc, refuse_origin};
 use self::errors::refusal;
 use self::requests::Requests;
 use self::resources::{Resources, THREADS_MAX};
@@ -130,10 +130,9 @@ impl Gateway {
         let requests = Requests::new(resources.clone(), signature.request, body, link.is_some());
         let closing = link.as_ref().map(Http1Link::closing).unwrap_or_default();
         let is_sent_away = (link.as_ref()).is_some_and(|it| it.is_sent_away(entrance.handle()));
-        let form = match (method.kind, link) {
-            (Kind::Unary | Kind::Hash | Kind::Waiting, _) => Form::Unary,
-            (_, Some(link)) if head.version == Version::HTTP_11 => Form::Chunks(link, resources),
-            (Kind::AnswerStream | Kind::Following | Kind::TwoWay, _) => Form::Lines,
+        let form = Form {
+            is_unary: matches!(method.kind, Kind::Unary | Kind::Hash | Kind::Waiting),
+            chunks: (link.filter(|_| head.version == Version::HTTP_11)).map(|it| (it, resources)),
         };
         head.uri = Uri::from_static(method.path);
         head.headers = match metadata::of(&head.headers) {

@@ -4,6 +4,7 @@ mod caller;
 mod cases;
 mod every_method;
 mod insight;
+mod metrics;
 mod mistakes;
 mod quarantine;
 mod streams;

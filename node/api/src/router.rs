@@ -3,11 +3,12 @@
 //! gRPC and HTTP share a port, because etcd's clients and probes expect both protocols on port 2379.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{Request, Response};
+use axum::http::{Method as HttpMethod, Request, Response};
 use futures::FutureExt;
 use futures::future::Either;
 use raftery_replica::handle::Handle;
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use crate::entrance::{Call, Entrance};
-use crate::json::{Gateway, may_call_grpc};
+use crate::json::{Gateway, may_call_grpc, refuse_origin};
 use crate::methods::Method;
 use crate::server::Services;
 use crate::server::listen::{ListenError, Port, SocketFile};
@@ -139,6 +140,12 @@ impl Services for ServiceRouter {
         match &self.0 {
             Target::Clients(clients) => clients.call(request),
             Target::Other(router, client) => {
+                // A page can post a gRPC message to the peer port or the admin port, too.
+                if request.method() == HttpMethod::POST
+                    && let Some(refusal) = refuse_origin(&[], request.headers())
+                {
+                    return Either::Right(Box::pin(ready(Ok(refusal))) as Call);
+                }
                 if let Some(client) = client {
                     request.extensions_mut().insert(client.clone());
                 }
@@ -160,6 +167,9 @@ impl ClientServices {
             && may_call_grpc(config, &request)
         {
             return Either::Left(self.entrance.call(method, request));
+        }
+        if let Some(refusal) = refuse_origin(&config.cors, request.headers()) {
+            return Either::Right(Box::pin(ready(Ok(refusal))));
         }
         if method.is_some() || self.protocols == Protocols::Grpc {
             return Either::Right(Box::pin(unknown_path(request.headers().clone()).map(Ok)));
@@ -233,6 +243,40 @@ mod tests {
         ] {
             let code = code_for_unfinished_request(gateway, path).await;
             assert_eq!(code, Code::DeadlineExceeded, "{path}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_listed_pages_reach_a_port() {
+        const PAGE: &str = "https://page.example";
+        for (cors, is_listed) in [
+            (None, false),
+            (Some("https://other.example"), false),
+            (Some(PAGE), true),
+            (Some("*"), true),
+        ] {
+            let handle = node_with(NodeConfig {
+                cors: Vec::from_iter(cors.map(str::to_owned)),
+                ..NodeConfig::default()
+            });
+            let bootstrap = BootstrapInfo::new(handle.config(), 1);
+            let clients = client_service_router(handle.clone(), NodeTls::default(), None);
+            let peers = ServiceRouter::new(peer_router(handle.clone(), bootstrap));
+            let admin = ServiceRouter::new(admin_router(handle, NodeTls::default()));
+            for (port, path, is_allowed) in [
+                (&clients, "/v3/kv/deleterange", is_listed),
+                (&clients, "/etcdserverpb.KV/DeleteRange", is_listed),
+                (&peers, "/raftery.peer.v1.Peer/Forward", false),
+                (&admin, "/raftery.admin.v1.Admin/Status", false),
+            ] {
+                let request = Request::post(path)
+                    .header("origin", PAGE)
+                    .header("content-type", "application/grpc")
+                    .body(Body::empty());
+                let answer = port.call(request.expect("a request")).await;
+                let status = answer.expect("an answer").status();
+                assert_eq!(status != 403, is_allowed, "{cors:?} {path}");
+            }
         }
     }
 

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use humantime::format_duration;
 
-/// A variable that overrides the configuration file, and thereby does harm.
+/// A variable or a flag that overrides the configuration file, and thereby does harm.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "{variable} overrides {key} of --config-file={} and {harm}; unset the environment variable, or make the file \
-     agree with it",
+    "{origin} overrides {key} of --config-file={} and {harm}; remove {origin}, or make the file agree with it",
     .file.display()
 )]
 pub struct HarmfulOverride {
-    pub(crate) variable: String,
-    pub(crate) key: String,
+    pub(crate) origin: String,
+    /// The name of the setting.
+    pub key: String,
     pub(crate) file: PathBuf,
     pub(crate) harm: String,
 }
@@ -345,6 +345,12 @@ pub enum UsageError {
         /// The unknown key.
         key: String,
     },
+    /// The file has etcd's key for the bump of a forced recovery.
+    #[error(
+        "--config-file={}: force-new-cluster-bump-amount is not supported; rename it to bump-revision",
+        .0.display()
+    )]
+    BumpAmount(PathBuf),
     /// The file has a key that etcd has renamed. Ignoring it, as etcd does, would leave a port open.
     #[error(
         "--config-file={}: {key} no longer exists; rename it to trusted-ca-file, or remove it if \

@@ -82,6 +82,7 @@ fn check_key(path: &Path, key: &str, options: &Options) -> Result<(), UsageError
     let trusted_ca_file = match key {
         "client-transport-security.ca-file" => &options.trusted_ca_file,
         "peer-transport-security.ca-file" => &options.peer_trusted_ca_file,
+        "force-new-cluster-bump-amount" => return Err(UsageError::BumpAmount(path.to_owned())),
         _ if old_settings::flags().any(|(name, _)| name == key) => return Ok(()),
         _ if other_settings::is_key(key) => return Ok(()),
         _ => {

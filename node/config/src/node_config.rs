@@ -25,6 +25,7 @@ use crate::values::ShedClients;
 const NAME_DEFAULT: &str = "default";
 const CLIENT_PORT_DEFAULT: u16 = 2379;
 const PEER_PORT_DEFAULT: u16 = 2380;
+const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// etcd's default: 2 GiB.
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// The highest limit for requests, which etcd recommends, too. Members accept somewhat larger entries
@@ -142,7 +143,7 @@ pub struct NodeConfig {
     pub compact_hash_check_time: Option<Duration>,
     /// Whether etcd's API is served as JSON, too.
     pub enable_grpc_gateway: bool,
-    /// The origins whose pages may read HTTP answers. Never empty; `*` stands for all.
+    /// The origins whose pages may send requests. `*` stands for all.
     pub cors: Vec<String>,
     /// The hosts that HTTP requests without TLS may name. Never empty; `*` stands for all.
     pub host_whitelist: Vec<String>,
@@ -177,8 +178,10 @@ pub struct NodeConfig {
     pub playground_file: Option<PathBuf>,
     /// Messages about settings that are overridden, or that aren't used as they were given.
     pub warnings: Vec<String>,
-    /// Variables that undo a protection of the configuration file, or leave its data behind.
+    /// Variables that leave the data of the configuration file behind.
     pub harmful_overrides: Vec<HarmfulOverride>,
+    /// Flags and variables that weaken the file's TLS, and are used because the member has run with them.
+    pub kept_overrides: Vec<HarmfulOverride>,
 }
 
 impl Default for NodeConfig {
@@ -201,7 +204,7 @@ impl Default for NodeConfig {
             force_new_cluster: false,
             import: ImportConfig::default(),
             heartbeat_interval: Duration::from_millis(100),
-            election_timeout: Duration::from_secs(1),
+            election_timeout: ELECTION_TIMEOUT_DEFAULT,
             adaptive_timers: true,
             leader_placement: true,
             shed_clients: ShedClients::Goaway,
@@ -230,7 +233,7 @@ impl Default for NodeConfig {
             corrupt_check_time: None,
             compact_hash_check_time: None,
             enable_grpc_gateway: true,
-            cors: names_or_all(None),
+            cors: Vec::new(),
             host_whitelist: names_or_all(None),
             auth: AuthConfig::default(),
             log: LogConfig::default(),
@@ -248,6 +251,7 @@ impl Default for NodeConfig {
             playground_file: None,
             warnings: Vec::new(),
             harmful_overrides: Vec::new(),
+            kept_overrides: Vec::new(),
         }
     }
 }
@@ -262,7 +266,7 @@ fn given_path(path: &Option<PathBuf>) -> Option<PathBuf> {
     path.clone().filter(|path| !path.as_os_str().is_empty())
 }
 
-/// As in etcd, an empty list of origins or hosts permits all.
+/// As in etcd, an empty list of hosts permits all.
 fn names_or_all(given: Option<Names>) -> Vec<String> {
     let given = given.filter(|names| !names.0.is_empty());
     given.map_or_else(|| vec!["*".to_owned()], |names| names.0)
@@ -279,7 +283,7 @@ impl NodeConfig {
             import: ImportConfig::from_options(&options)?,
             data_dir: data_dir_of(&options),
             wal_dir: given_path(&options.wal_dir),
-            cors: names_or_all(options.cors.take()),
+            cors: options.cors.take().unwrap_or_default().0,
             host_whitelist: names_or_all(options.host_whitelist.take()),
             ..Self::default()
         };
@@ -309,7 +313,6 @@ impl NodeConfig {
             force_new_cluster,
             heartbeat_interval,
             election_timeout,
-            adaptive_timers,
             leader_placement,
             shed_clients,
             lease_reads,
@@ -336,6 +339,9 @@ impl NodeConfig {
             import_in_place,
             enable_grpc_gateway,
         );
+        // A user who changes the timeout has chosen which pauses a leader survives. Many templates spell out the default.
+        config.adaptive_timers = (options.adaptive_timers)
+            .unwrap_or(config.election_timeout == ELECTION_TIMEOUT_DEFAULT);
         config.ledger_mongodb_tls |= config.ledger_mongodb_ca_file.is_some()
             || config.ledger_mongodb_cert_key_file.is_some();
         config.set_durations_and_sizes(&options);

@@ -67,6 +67,14 @@ macro_rules! options {
                 flags
             }
 
+            /// Removes the setting of `flag`. Returns true if it was given.
+            pub(crate) fn remove(&mut self, flag: &str) -> bool {
+                $($(if flag == flag_of(stringify!($field)) {
+                    return self.$field.take().is_some();
+                })*)*
+                false
+            }
+
             /// Sets the field of `flag` to the next value of a file. Returns false, and reads nothing, if
             /// there is no such field.
             pub(crate) fn read_value<'de, A: MapAccess<'de>>(
@@ -101,7 +109,8 @@ options! {
         election_timeout: Interval = "TIME",
         /// Adapt the heartbeat interval and the election timeout to the measured latency, for a faster failover.
         /// The interval stays between 30ms and its configured value, and the timeout between 200ms and its
-        /// configured value. If false, the configured values are used [default: true].
+        /// configured value. If false, the configured values are used [default: true with the default election
+        /// timeout].
         adaptive_timers: bool = SWITCH,
         /// Transfer leadership if this member's network or CPU makes it a much slower leader than another voting
         /// member would be [default: true].
@@ -287,8 +296,7 @@ options! {
     HTTP {
         /// Serve etcd's API as JSON under /v3/ [default: true].
         enable_grpc_gateway: bool = SWITCH,
-        /// Origins that are allowed for cross-origin requests (CORS), separated by commas. * or an empty value
-        /// allows all [default: *].
+        /// Origins of the web pages that may send requests (CORS), separated by commas. * allows all [default: none].
         cors: Names = "ORIGINS",
         /// Host names, without a port, that HTTP requests without TLS may have in their Host header. * or an empty
         /// value allows all [default: *].

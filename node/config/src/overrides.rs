@@ -1,17 +1,50 @@
 //! Settings that are given in two places.
 //!
-//! etcd ignores variables if it has a configuration file. So images and systemd units set defaults in
-//! variables, which here take precedence over what the user wrote into the file.
+//! etcd ignores flags and variables if it has a configuration file. So images and systemd units set defaults in
+//! them, which here take precedence over what the user wrote into the file, unless they weaken its TLS.
 
 use std::io;
 use std::path::Path;
 
 use crate::error::HarmfulOverride;
-use crate::listen_url::ListenUrls;
 use crate::node_config::{NodeConfig, data_dir_of};
 use crate::options::{Options, variable_of};
-use crate::tls::PortTlsConfig;
-use crate::url::has_tls;
+use crate::weakening::weakening_keys;
+
+/// Removes the flags and variables that weaken the file's TLS, with a warning. Returns those that stay.
+pub(crate) fn remove_weakening(
+    (flags, variables): (&mut Options, &mut Options),
+    (path, file): (&Path, &Options),
+    is_kept: &dyn Fn(&Path, &str) -> bool,
+    warnings: &mut Vec<String>,
+) -> Vec<HarmfulOverride> {
+    let given = flags.clone().or(variables.clone());
+    let data_dir = data_dir_of(&given.clone().or(file.clone()));
+    let mut kept = Vec::new();
+    for key in weakening_keys(&given, file) {
+        let origin = match flags.clone().remove(&key) {
+            true => format!("--{key}"),
+            false => variable_of(&key),
+        };
+        if is_kept(&data_dir, &key) {
+            kept.push(HarmfulOverride {
+                origin,
+                key,
+                file: path.to_owned(),
+                harm: "weakens its TLS".to_owned(),
+            });
+        } else {
+            flags.remove(&key);
+            variables.remove(&key);
+            warnings.push(format!(
+                "{origin} is ignored, because it weakens the TLS of --config-file={}; to use its value, set {key} \
+                 in that file",
+                path.display()
+            ));
+        }
+    }
+    kept
+}
 
 /// The settings by their origin, in the order of precedence.
 pub(crate) struct Origins<'a> {
@@ -62,7 +95,7 @@ impl Origins<'_> {
         for key in defaults.chain(differing.iter().cloned()) {
             match harm(&key, &intended, &actual, config) {
                 Some(harm) => config.harmful_overrides.push(HarmfulOverride {
-                    variable: variable_of(&key),
+                    origin: variable_of(&key),
                     key,
                     file: path.to_owned(),
                     harm,
@@ -79,54 +112,13 @@ impl Origins<'_> {
 /// Returns the harm that the variable of `key` does, as the end of a sentence. `intended` are the
 /// settings without any variable.
 fn harm(key: &str, intended: &Options, actual: &Options, config: &NodeConfig) -> Option<String> {
-    let both = [intended, actual];
-    let listen = |urls: fn(&Options) -> &Option<ListenUrls>| {
-        lost_tls(both.map(|options| {
-            let urls = urls(options).iter().flat_map(|urls| &urls.0);
-            urls.map(ToString::to_string).collect()
-        }))
-    };
-    let lost_certificates = |was_on: Option<bool>, port: &Option<PortTlsConfig>| {
-        let is_off = port
-            .as_ref()
-            .is_some_and(|port| !port.requires_client_certificate);
-        (was_on == Some(true) && is_off).then(|| "turns off client certificates".to_owned())
-    };
     match key {
-        "listen-client-urls" => listen(|options| &options.listen_client_urls),
-        "listen-client-http-urls" => listen(|options| &options.listen_client_http_urls),
-        "listen-peer-urls" => listen(|options| &options.listen_peer_urls),
-        "listen-metrics-urls" => listen(|options| &options.listen_metrics_urls),
-        "listen-admin-urls" => listen(|options| &options.listen_admin_urls),
-        "initial-cluster" => lost_tls(both.map(|options| {
-            let members = options.initial_cluster.iter();
-            members
-                .flat_map(|members| members.0.values().flatten().cloned())
-                .collect()
-        })),
-        "client-cert-auth" => lost_certificates(intended.client_cert_auth, &config.tls.client),
-        "peer-client-cert-auth" => {
-            lost_certificates(intended.peer_client_cert_auth, &config.tls.peer)
-        }
-        "ledger-mongodb-tls" => {
-            let is_exported = config.ledger_mongodb_uri_file.is_some();
-            (is_exported && !config.ledger_mongodb_tls)
-                .then(|| "permits connections to MongoDB without TLS".to_owned())
-        }
         "data-dir" => lost_data(&data_dir_of(intended), &config.data_dir),
         // The default data directory is named after the member.
         "name" if actual.data_dir.is_none() => lost_data(&data_dir_of(intended), &config.data_dir),
         "wal-dir" => lost_data(intended.wal_dir.as_ref()?, config.wal_dir.as_ref()?),
         _ => None,
     }
-}
-
-fn lost_tls([intended, actual]: [Vec<String>; 2]) -> Option<String> {
-    let is_https = |url: &String| has_tls(url);
-    let mut plain = actual.iter().filter(|url| !is_https(url));
-    let new = plain.find(|url| !intended.contains(url))?;
-    let had_tls = intended.iter().any(is_https);
-    had_tls.then(|| format!("turns off TLS with {new}"))
 }
 
 fn lost_data(intended: &Path, actual: &Path) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use std::error::Error as _;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -17,7 +17,7 @@ use crate::old_settings;
 use crate::old_urls::warn_of_old_urls;
 use crate::options::{Options, SWITCH, TLS, flag_of, variable_of};
 use crate::other_settings::{self, OtherSettings};
-use crate::overrides::Origins;
+use crate::overrides::{Origins, remove_weakening};
 use crate::url::Urls;
 use crate::values::parse_switch;
 use crate::{ETCD_VERSION, VERSION};
@@ -61,9 +61,9 @@ Runs one member of a Raftery cluster, an etcd-compatible key-value store.
 
 Each flag can also be set by an environment variable (--data-dir as ETCD_DATA_DIR) or by a
 field of the YAML file given by --config-file (data-dir: /data). Flags take precedence over
-environment variables, which take precedence over the file. Each override is logged. A node
-without data refuses to start if an environment variable disables the file's TLS or client
-certificates, or points away from the file's existing data. Unknown environment variables are
+environment variables, which take precedence over the file. Each override is logged. A flag
+or an environment variable that weakens the file's TLS is ignored. A node without data refuses
+to start if an environment variable points away from the file's data. Unknown variables are
 ignored. Flags can be written as --flag=value or --flag value, with one dash or two. A BOOL
 value needs the equals sign.";
 
@@ -143,6 +143,16 @@ pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Invocation, UsageError> {
+    parse_keeping(args, variables, &|_, _| false)
+}
+
+/// Like [`parse`], but uses an override that weakens the file's TLS if `is_kept` holds for the data directory and the
+/// name of the setting.
+pub fn parse_keeping(
+    args: impl IntoIterator<Item = OsString>,
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+    is_kept: &dyn Fn(&Path, &str) -> bool,
+) -> Result<Invocation, UsageError> {
     let mut warnings = Vec::new();
     let args = without_empty_flags(args.into_iter().map(with_two_dashes), &mut warnings);
     let mut flags = match parse_arguments(args, None, &mut warnings) {
@@ -166,10 +176,12 @@ pub fn parse(
         old_settings::translate(&mut given.options, &mut given.others, &mut warnings)?;
     }
     let mut settings = flags.clone().or(variables.clone());
-    let mut file = None;
+    let (mut file, mut kept_overrides) = (None, Vec::new());
     if let Some(path) = settings.config_file.clone() {
         let (options, others) = parse_file(&path, &mut warnings)?;
-        settings = settings.or(Settings {
+        let given = (&mut flags.options, &mut variables.options);
+        kept_overrides = remove_weakening(given, (&path, &options), is_kept, &mut warnings);
+        settings = flags.clone().or(variables.clone()).or(Settings {
             options: options.clone(),
             others,
             config_file: None,
@@ -208,6 +220,7 @@ pub fn parse(
     ignored.extend(features.map(|name| format!("feature gate {name}")));
     let mut config = Box::new(NodeConfig::from_options(settings.options)?);
     config.warnings.append(&mut warnings);
+    config.kept_overrides = kept_overrides;
     let origins = Origins {
         flags: &flags.options,
         variables: &variables.options,

@@ -1,10 +1,12 @@
-//! JSON web tokens with etcd's claims, and one that names the lineage of the member that has issued them.
+//! JSON web tokens with etcd's claims, and two that tie them to the lineage and the password of their login.
 
 mod key_files;
 mod keys;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use raftery_state::auth::PasswordHash;
+use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -34,12 +36,14 @@ struct Claims {
     nbf: Option<f64>,
     /// In hexadecimal. Tokens of other issuers have none.
     raftery_lineage: Option<String>,
+    /// See [`fingerprint`]. Tokens of other issuers have none.
+    raftery_login: Option<String>,
 }
 
 /// Returns the part of a new token that [`complete`] signs.
 pub(crate) fn content(
     keys: &JwtKeys,
-    name: &str,
+    (name, password): (&str, &PasswordHash),
     revision: u64,
     lineage: u64,
     now_ms: u64,
@@ -50,6 +54,7 @@ pub(crate) fn content(
     let claims = json!({
         "exp": exp,
         "raftery_lineage": format!("{lineage:016x}"),
+        "raftery_login": fingerprint(password),
         "revision": revision,
         "username": name,
     });
@@ -87,6 +92,12 @@ impl<'a> Jwt<'a> {
         u64::from_str_radix(self.claims.raftery_lineage.as_deref()?, 16).ok()
     }
 
+    /// Returns whether the token was issued for this password, or `None` if it does not name one.
+    pub(crate) fn is_for(&self, password: Option<&PasswordHash>) -> Option<bool> {
+        let claimed = self.claims.raftery_login.as_ref()?;
+        Some(password.is_some_and(|it| fingerprint(it) == *claimed))
+    }
+
     /// A token without `exp` never ends, as in etcd.
     pub(crate) fn ends_ms(&self) -> u64 {
         self.claims.exp.map_or(u64::MAX, to_ms)
@@ -97,6 +108,11 @@ impl<'a> Jwt<'a> {
             && self.header.alg == keys.method
             && keys.verifies(self.content, &self.signature)
     }
+}
+
+/// It is useless for guessing the password, because it hides the random salt of the hash.
+fn fingerprint(password: &PasswordHash) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, &password.0))
 }
 
 fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {

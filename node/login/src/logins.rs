@@ -7,6 +7,7 @@ use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
 use raftery_replica::pool::Pool;
+use raftery_state::ClusterVersion;
 use raftery_state::auth::{AuthError, Login, PasswordHash};
 
 use crate::catch_up;
@@ -75,21 +76,23 @@ impl Logins {
             .map(|user| user.password.clone().ok_or(LoginError::NoPassword));
         let (key, revision, hash) = (key.clone(), auth.revision(), hash.transpose()?);
         drop(auth);
-        if !self
+        let is_right = self
             .passwords
             .matches(name, password, hash.as_ref())
-            .await?
-        {
-            return Err(AuthError::LoginFailed.into());
-        }
+            .await?;
+        let hash = hash.filter(|_| is_right).ok_or(AuthError::LoginFailed)?;
         let key = match &self.tokens.jwt {
             Some(keys) if !keys.can_sign() => return Err(LoginError::VerifyOnly),
             // The cluster may have replaced the password that was checked.
             _ if self.handle.divergence().is_some() => {
                 (self.tokens.own_key().cloned()).ok_or(LoginError::NoRandomness)?
             }
-            Some(keys) => return self.sign(keys, name, revision).await,
+            Some(keys) => return self.sign(keys, (name, &hash), revision).await,
             None => self.tokens.shared_key(&key, self.now_ms()),
+        };
+        let key = match self.handle.cluster_version() >= ClusterVersion::BINDS_TOKENS {
+            true => simple::key_of_password(&key, &hash),
+            false => key,
         };
         Ok(simple::issue(&key, name, revision, self.handle.stamp_now()))
     }
@@ -98,10 +101,10 @@ impl Logins {
     async fn sign(
         &self,
         keys: &Arc<JwtKeys>,
-        name: &str,
+        user: (&str, &PasswordHash),
         revision: u64,
     ) -> Result<String, LoginError> {
-        let content = jwt::content(keys, name, revision, self.handle.lineage(), self.now_ms());
+        let content = jwt::content(keys, user, revision, self.handle.lineage(), self.now_ms());
         let (keys, signed) = (Arc::clone(keys), content.clone());
         let work = move || jwt::complete(&keys, &signed).map(Into::into);
         let token = self

@@ -5,7 +5,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use raftery_state::auth::TokenKey;
+use raftery_state::auth::{PasswordHash, TokenKey};
 use ring::hmac;
 
 /// Tells these tokens from etcd's, and from later formats.
@@ -55,8 +55,18 @@ impl SimpleToken {
 
 /// Derives the key of a lineage from the cluster's. No token reveals it, since their contents are longer than a lineage.
 pub(crate) fn key_of_lineage(key: &TokenKey, lineage: u64) -> TokenKey {
+    derive(key, &lineage.to_be_bytes())
+}
+
+/// Derives the key for the users that have this password hash. No token reveals it, since no auth revision is as high
+/// as the first bytes of a bcrypt hash.
+pub(crate) fn key_of_password(key: &TokenKey, hash: &PasswordHash) -> TokenKey {
+    derive(key, &hash.0)
+}
+
+fn derive(key: &TokenKey, purpose: &[u8]) -> TokenKey {
     let mut derived = [0; MAC_BYTES];
-    derived.copy_from_slice(hmac::sign(&mac_key(key), &lineage.to_be_bytes()).as_ref());
+    derived.copy_from_slice(hmac::sign(&mac_key(key), purpose).as_ref());
     TokenKey(derived)
 }
 

@@ -9,18 +9,21 @@
 //! | a member of a recovered lineage, unless it has a peer of an earlier release | derived from the cluster's and the lineage |
 //! | any other | the cluster's |
 //!
+//! A restored volume forks the history without a new lineage. So a token is also tied to its user's password hash, whose
+//! salt differs for every user that was ever created. Tokens of earlier cluster versions and of other issuers are not.
+//!
 //! `now_ms` is the wall clock with JSON web tokens, and otherwise the steady clock of [`Member`].
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use raftery_replica::identity::random_token_key;
-use raftery_state::auth::{Auth, Login, Need, Proof, TokenKey};
+use raftery_state::auth::{Auth, Login, Need, PasswordHash, Proof, TokenKey};
 
 use crate::jwt::{Jwt, JwtKeys};
 use crate::member::Member;
 use crate::recent::Recent;
-use crate::simple::{SimpleToken, key_of_lineage};
+use crate::simple::{SimpleToken, key_of_lineage, key_of_password};
 
 /// The memory for one of the two generations of tokens in use. A simple token that has dropped out lasts
 /// only from its issue, so its client logs in again.
@@ -164,13 +167,14 @@ impl Tokens {
                 // A later revision comes from a history that a recovery has dropped.
                 let is_valid = now_ms < ends_ms
                     && revision <= auth.revision()
-                    && self.has_accepted_key(token, auth.token_key()?, now_ms);
+                    && self.has_accepted_key(token, auth, now_ms);
                 is_valid.then_some((&*token.name, Proof::Token { revision }, ends_ms))?
             }
             Claimed::Jwt(token, keys) => {
                 let revision = token.revision();
                 let is_valid = token.is_valid(keys, now_ms)
-                    && (token.lineage()).is_none_or(|it| !self.member.has_abandoned(it));
+                    && (token.lineage()).is_none_or(|it| !self.member.has_abandoned(it))
+                    && !is_of_other_history(token, auth);
                 is_valid.then_some((token.name(), Proof::Jwt { revision }, token.ends_ms()))?
             }
         };
@@ -181,17 +185,25 @@ impl Tokens {
         Some(Verified { login, ends_ms })
     }
 
-    fn has_accepted_key(&self, token: &SimpleToken, key: &TokenKey, now_ms: u64) -> bool {
-        let is_own = (self.own_key.get()).is_some_and(|own| token.is_signed_by(own));
+    fn has_accepted_key(&self, token: &SimpleToken, auth: &Auth, now_ms: u64) -> bool {
+        let password = password_of(auth, &token.name);
+        let is_signed_by = |key: &TokenKey| {
+            password.is_some_and(|it| token.is_signed_by(&key_of_password(key, it)))
+                || token.is_signed_by(key)
+        };
+        let Some(key) = auth.token_key() else {
+            return false;
+        };
+        let is_own = self.own_key.get().is_some_and(is_signed_by);
         if is_own || self.jwt.is_some() {
             return is_own;
         }
         let Some(lineage) = self.member.recovered_lineage() else {
-            return token.is_signed_by(key);
+            return is_signed_by(key);
         };
         let oldest_ms = now_ms.saturating_sub(self.simple_ttl_ms);
-        token.is_signed_by(&key_of_lineage(key, lineage))
-            || (self.had_older_peer_since(oldest_ms) && token.is_signed_by(key))
+        is_signed_by(&key_of_lineage(key, lineage))
+            || (self.had_older_peer_since(oldest_ms) && is_signed_by(key))
     }
 
     fn had_older_peer_since(&self, time_ms: u64) -> bool {
@@ -216,6 +228,24 @@ impl Tokens {
         }
         in_use
     }
+}
+
+/// Returns true if a member has issued the token for a login that this history does not contain.
+fn is_of_other_history(token: &Jwt<'_>, auth: &Auth) -> bool {
+    let Some(is_for_password) = token.is_for(password_of(auth, token.name())) else {
+        return false;
+    };
+    let revision = token.revision();
+    let login = Login::User {
+        name: token.name().into(),
+        proof: Proof::Jwt { revision },
+    };
+    // A token from before a change of the password is refused later, with etcd's error for that case.
+    revision > auth.revision() || (!is_for_password && auth.check(&login, Need::AnyName).is_ok())
+}
+
+fn password_of<'a>(auth: &'a Auth, name: &str) -> Option<&'a PasswordHash> {
+    auth.user(name)?.password.as_ref()
 }
 
 impl InUse {

@@ -3,7 +3,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use raftery_config::{AuthConfig, JwtConfig, TokenKind};
-use raftery_state::auth::{Auth, AuthChange, Login, Proof, ROOT, TokenKey};
+use raftery_state::auth::{Auth, AuthChange, Login, PasswordHash, Proof, ROOT, TokenKey};
 
 use crate::member::Member;
 use crate::tokens::{Reading, Tokens};
@@ -55,11 +55,19 @@ fn tokens_of(jwt: Option<JwtKeys>, member: TestMember) -> Tokens {
     Tokens::new(jwt, TTL, Box::new(member))
 }
 
+fn password() -> PasswordHash {
+    PasswordHash(b"first".to_vec())
+}
+
 fn with_root(key: Option<TokenKey>) -> Auth {
+    with_password(key, password())
+}
+
+fn with_password(key: Option<TokenKey>, password: PasswordHash) -> Auth {
     let (name, role) = (ROOT.to_owned(), ROOT.to_owned());
     let add = AuthChange::AddUser {
         name: name.clone(),
-        password: None,
+        password: Some(password),
     };
     let changes = [add, AuthChange::GrantRole { name, role }]
         .into_iter()
@@ -250,7 +258,7 @@ fn signed(keys: &JwtKeys, header: &str, claims: &str) -> String {
 fn use_does_not_extend_a_jwt() {
     let token = jwt::complete(
         &secret(),
-        &jwt::content(&secret(), ROOT, REVISION, LINEAGE, 1_500),
+        &jwt::content(&secret(), (ROOT, &password()), REVISION, LINEAGE, 1_500),
     )
     .unwrap();
     let (auth, tokens) = (with_root(Some(KEY)), tokens_of(Some(secret()), HEALTHY));
@@ -265,8 +273,13 @@ fn use_does_not_extend_a_jwt() {
 fn only_a_jwt_of_an_abandoned_lineage_is_refused() {
     let (auth, tokens) = (with_root(Some(KEY)), tokens_of(Some(secret()), RECOVERED));
     let keys = secret();
-    let of_lineage =
-        |it| jwt::complete(&keys, &jwt::content(&keys, ROOT, REVISION, it, 0)).unwrap();
+    let of_lineage = |it| {
+        jwt::complete(
+            &keys,
+            &jwt::content(&keys, (ROOT, &password()), REVISION, it, 0),
+        )
+        .unwrap()
+    };
     assert_eq!(read(&tokens, &of_lineage(LINEAGE), &auth, 0), INVALID);
     let claims = r#"{"username":"root","revision":3}"#;
     let external = signed(&keys, r#"{"alg":"HS256"}"#, claims);
@@ -289,7 +302,7 @@ fn a_token_is_valid_everywhere_only_as_it_was_issued() {
 
     let token = jwt::complete(
         &secret(),
-        &jwt::content(&secret(), ROOT, REVISION, LINEAGE, 1_500),
+        &jwt::content(&secret(), (ROOT, &password()), REVISION, LINEAGE, 1_500),
     )
     .unwrap();
     let tokens = tokens_of(Some(secret()), HEALTHY);
@@ -346,14 +359,48 @@ fn a_jwt_needs_its_claims_and_the_configured_method() {
 }
 
 #[test]
-fn a_jwt_of_a_later_revision_waits_only_once() {
+fn an_external_jwt_of_a_later_revision_waits_only_once() {
     let (auth, tokens) = (with_root(Some(KEY)), tokens_of(Some(secret()), HEALTHY));
-    let token =
-        jwt::complete(&secret(), &jwt::content(&secret(), ROOT, 1_000, LINEAGE, 0)).unwrap();
+    let claims = r#"{"username":"root","revision":1000}"#;
+    let token = signed(&secret(), r#"{"alg":"HS256"}"#, claims);
     let login = root(Proof::Jwt { revision: 1_000 });
     assert_eq!(read(&tokens, &token, &auth, 0), Reading::Ahead);
     assert_eq!(tokens.read(token.as_bytes(), &auth, true, 0), login);
     assert_eq!(read(&tokens, &token, &auth, 0), login);
+}
+
+#[test]
+fn a_token_is_worthless_for_a_namesake_in_another_history() {
+    let jwt_at = |revision| {
+        let content = jwt::content(&secret(), (ROOT, &password()), revision, LINEAGE, 0);
+        jwt::complete(&secret(), &content).unwrap()
+    };
+    let key = simple::key_of_password(&KEY, &password());
+    let (own, other) = (
+        with_root(Some(KEY)),
+        with_password(Some(KEY), PasswordHash(b"second".to_vec())),
+    );
+    let read = |has_jwt: bool, token: &str, auth: &Auth| {
+        tokens_of(has_jwt.then(secret), HEALTHY).read(token.as_bytes(), auth, true, 0)
+    };
+    for (has_jwt, token) in [
+        (false, simple::issue(&key, ROOT, REVISION, 0)),
+        (true, jwt_at(REVISION)),
+    ] {
+        assert_ne!(read(has_jwt, &token, &own), INVALID);
+        assert_eq!(read(has_jwt, &token, &other), INVALID);
+    }
+    assert_eq!(read(true, &jwt_at(REVISION + 1), &own), INVALID);
+    // Within one history, the check of the rights refuses a token of an earlier password.
+    let change = AuthChange::ChangePassword {
+        name: ROOT.to_owned(),
+        password: PasswordHash(b"second".to_vec()),
+    };
+    let changed = own.apply(change).unwrap();
+    assert_eq!(
+        read(true, &jwt_at(REVISION), &changed),
+        root(Proof::Jwt { revision: REVISION })
+    );
 }
 
 #[test]

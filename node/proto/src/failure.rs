@@ -29,6 +29,14 @@ pub const TOO_FEW_STARTED: &str = "re-configuration failed due to not enough sta
 /// The start of Raftery's reason for cancelling a watch whose events are too large. A cancellation has no trailers.
 pub const LARGE_EVENTS: &str = "the events of revision";
 
+impl crate::etcdserverpb::WatchResponse {
+    /// Returns true if the next events are compacted. A revision that is too large for one response only looks so.
+    #[must_use]
+    pub fn is_compacted(&self) -> bool {
+        self.compact_revision != 0 && !self.cancel_reason.contains(LARGE_EVENTS)
+    }
+}
+
 /// The cause of a failed request. The variants up to `Unavailable` are [transient](Self::is_transient).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -11,6 +11,7 @@ mod prefix_quotas;
 mod quota;
 mod reading;
 mod rights;
+mod skipped;
 mod watching;
 mod writing;
 
@@ -26,6 +27,7 @@ pub use self::inspecting::{InspectedKey, LeaseTimes};
 pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};
+use self::skipped::SkippedRevisions;
 pub use self::watching::{WatchReceiver, WatchSender};
 use crate::error::RequestError;
 use crate::handle::{Handle, Header};
@@ -60,6 +62,7 @@ struct Shared {
     /// Has a permit for each write with `ignore_value` that may be under way.
     keeping_values: Arc<Semaphore>,
     long_txns: LongTxns,
+    skipped: SkippedRevisions,
     /// Locked while a refused write raises the alarm NOSPACE.
     reporting_space: Arc<Mutex<()>>,
 }
@@ -72,6 +75,7 @@ impl Clients {
             exporting: Arc::default(),
             exporting_without_keys: Arc::default(),
             reporting_space: Arc::default(),
+            skipped: SkippedRevisions::default(),
             keeping_values: Arc::new(Semaphore::new(KEEPING_WRITES_MAX)),
             long_txns: LongTxns::new(handle.config(), handle.metrics()),
             handle,
@@ -116,6 +120,7 @@ impl Client {
         encode: EncodePair,
     ) -> Result<(Header, ReadAnswer<RangeResult, LargeRange>), RequestError> {
         let running = self.prepare_read(serializable).await?;
+        self.shared.skipped.check(op.revision)?;
         let mut wait = RepairWait::default();
         loop {
             let error = match reading::read_range(running, &self.login, &op, encode).await {

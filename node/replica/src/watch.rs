@@ -31,7 +31,7 @@ use tracing::error;
 
 use self::disk_pace::DiskPace;
 use self::history::{HistoryReader, ReadPart};
-use self::metrics::WatchMetrics;
+use self::metrics::{EventMetrics, WatchMetrics};
 use self::queue::{Claim, StreamQueue};
 pub use self::queue::{WatchRequests, WatchResponses};
 use crate::data::state_lock::{self, StateLock};
@@ -88,14 +88,20 @@ pub(crate) struct WatchOpener {
     next_stream: AtomicU64,
     /// The memory for unread events.
     events: Arc<Pool>,
+    metrics: EventMetrics,
 }
 
 impl WatchOpener {
     /// Opens a stream for the current caller. It is closed when the responses are dropped.
     pub(crate) fn open(&self, account: Option<Arc<Account>>) -> (WatchRequests, WatchResponses) {
         let id = StreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
-        let (mut queue, requests, responses) =
-            queue::new_stream(id, Caller::current(), &self.events, &self.inputs);
+        let (mut queue, requests, responses) = queue::new_stream(
+            id,
+            Caller::current(),
+            &self.events,
+            &self.metrics,
+            &self.inputs,
+        );
         queue.account = account;
         // An error means that the node is stopping. The responses end at once then.
         let _ = self.inputs.send(WatchInput::Open(id, queue));
@@ -154,6 +160,7 @@ impl WatchTask {
             inputs: inputs_out.clone(),
             next_stream: AtomicU64::new(0),
             events: Arc::clone(&history.memory),
+            metrics: EventMetrics::new(metrics),
         };
         let task = Self {
             history: Arc::new(history),

@@ -13,7 +13,7 @@
 //! | 8 | [`crate::command::Command::MarkLeadership`], [`crate::command::Command::GrantExit`] |
 //! | 9 | [`crate::command::Command::ChangeQuotas`] |
 //! | 10 | [`crate::ImportStep::Adopt`] |
-//! | 11 | members fetch damaged values from their peers, and the ledger records that |
+//! | 11 | members fetch damaged values from their peers, and the ledger records that; simple tokens depend on the password; a move stores the URLs of its source |
 //!
 //! Each member reports the highest version that it supports in its handshakes. The leader proposes a
 //! higher cluster version once all members that have ever started are connected, support it, and have
@@ -62,6 +62,8 @@ impl ClusterVersion {
     pub const REPAIRS_VALUES: Self = Self(11);
     /// From this version on, the target of a move stores the URLs of its source.
     pub const STORES_SOURCE_URLS: Self = Self(11);
+    /// From this version on, the signature of a simple token depends on its user's password hash.
+    pub const BINDS_TOKENS: Self = Self(11);
     /// The highest version that this build supports.
     pub const HIGHEST: Self = Self(11);
 }

@@ -143,10 +143,6 @@ impl Model {
         if op.keys_only {
             for kv in &mut kvs {
                 kv.value = Bytes::new();
-                // etcd has the lease only if it reads the value.
-                if op.sort_target != SortTarget::Value {
-                    kv.lease = 0;
-                }
             }
         }
         Ok(RangeResult {

@@ -403,8 +403,7 @@ impl<F: Fs> Store<F> {
         read.map(|_| ColdPairs::of(&self.log, wanted))
     }
 
-    /// Reads a pair. If it is read without its value, the index alone may be enough. As in etcd, the lease is
-    /// missing then, too.
+    /// Reads a pair. If it is read without its value, the index alone may be enough.
     fn read_pair(
         &self,
         key: &[u8],
@@ -415,14 +414,10 @@ impl<F: Fs> Store<F> {
             return self.key_value(key, seen);
         }
         let attributes = self.read_attributes(key, seen)?;
-        let without_lease = Attributes {
-            lease: 0,
-            ..attributes
-        };
         Ok(pair(
             Bytes::copy_from_slice(key),
             seen.write,
-            without_lease,
+            attributes,
             Bytes::new(),
         ))
     }

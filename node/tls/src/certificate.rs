@@ -4,14 +4,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use futures::stream::{FuturesUnordered, StreamExt};
 use humantime::format_rfc3339_seconds;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{ASN1Time, GeneralName, X509Name};
 
 use crate::error::Error;
-use crate::resolver::Resolver;
 
 /// The end of the year 9999. Later times can't be printed.
 const UNIX_SECONDS_MAX: i64 = 253_402_300_799;
@@ -80,25 +78,6 @@ impl Certificate {
     pub fn hosts(&self) -> Vec<String> {
         let addresses = self.ip_addresses.iter().map(ToString::to_string);
         self.dns_names.iter().cloned().chain(addresses).collect()
-    }
-
-    /// Returns whether the holder may connect from this address.
-    pub(crate) async fn allows_address(&self, address: IpAddr, resolver: &Resolver) -> bool {
-        let is_exempt = (self.dns_names.is_empty() && self.ip_addresses.is_empty())
-            || self.dns_names.iter().any(|name| name.starts_with("*."));
-        if is_exempt || self.ip_addresses.contains(&address) {
-            return true;
-        }
-        let mut lookups = FuturesUnordered::new();
-        for name in &self.dns_names {
-            lookups.push(resolver.has_address(name, address));
-        }
-        while let Some(found) = lookups.next().await {
-            if found {
-                return true;
-            }
-        }
-        false
     }
 
     /// Returns the end of a sentence about this certificate, if it is not valid at this time.

@@ -6,6 +6,7 @@
 //! revocation by serial number, and the address of the client.
 
 mod authority;
+mod callers;
 mod certificate;
 mod channel;
 mod credentials;

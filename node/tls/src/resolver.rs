@@ -1,5 +1,5 @@
-//! Looks up the names in clients' certificates. A lookup blocks a thread and can't be aborted, so
-//! handshakes share lookups.
+//! Looks up the names in clients' certificates, and the names of their addresses. A lookup blocks a thread and can't be
+//! aborted, so handshakes share lookups.
 
 use std::collections::HashMap;
 use std::io;
@@ -7,6 +7,8 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use hickory_resolver::TokioResolver;
+use hickory_resolver::proto::rr::RData;
 use tokio::sync::watch;
 
 /// The pause between lookups of one name. It is short, since a restarted pod has a new address.
@@ -17,32 +19,37 @@ const ANSWER_AGE_MAX: Duration = Duration::from_secs(60);
 const KNOWN_CLIENT_WAIT: Duration = Duration::from_millis(500);
 const NAMES_MAX: usize = 1024;
 
-type Lookup = fn(&str) -> io::Result<Vec<IpAddr>>;
+type Lookup<T> = fn(&str) -> io::Result<Vec<T>>;
 
 /// Runs at most one lookup for each name at a time.
-pub(crate) struct Resolver {
-    lookup: Lookup,
-    names: Mutex<HashMap<String, watch::Sender<Record>>>,
+pub(crate) struct Resolver<T> {
+    lookup: Lookup<T>,
+    names: Mutex<HashMap<String, watch::Sender<Record<T>>>>,
 }
 
-#[derive(Default)]
-struct Record {
+struct Record<T> {
     is_pending: bool,
     finished: Option<Instant>,
-    answer: Option<(Instant, Vec<IpAddr>)>,
+    answer: Option<(Instant, Vec<T>)>,
 }
 
-impl Record {
+impl<T> Record<T> {
+    const EMPTY: Self = Self {
+        is_pending: false,
+        finished: None,
+        answer: None,
+    };
+
     fn is_due(&self) -> bool {
         !self.is_pending && self.finished.is_none_or(|at| at.elapsed() >= LOOKUP_PAUSE)
     }
 
-    fn contains(&self, address: IpAddr) -> bool {
+    fn contains(&self, is_wanted: impl Fn(&T) -> bool) -> bool {
         let answer = self.answer.as_ref();
-        answer.is_some_and(|(at, all)| at.elapsed() < ANSWER_AGE_MAX && all.contains(&address))
+        answer.is_some_and(|(at, all)| at.elapsed() < ANSWER_AGE_MAX && all.iter().any(is_wanted))
     }
 
-    fn finish(&mut self, found: io::Result<Vec<IpAddr>>) {
+    fn finish(&mut self, found: io::Result<Vec<T>>) {
         let now = Instant::now();
         self.is_pending = false;
         self.finished = Some(now);
@@ -52,7 +59,7 @@ impl Record {
     }
 }
 
-impl Resolver {
+impl Resolver<IpAddr> {
     pub(crate) fn system() -> Self {
         Self::new(|name| {
             Ok((name, 0_u16)
@@ -62,29 +69,57 @@ impl Resolver {
         })
     }
 
-    fn new(lookup: Lookup) -> Self {
+    pub(crate) async fn has_address(&self, name: &str, address: IpAddr) -> bool {
+        self.finds(name, |found| *found == address).await
+    }
+}
+
+impl Resolver<String> {
+    /// Creates a resolver that returns the names of an address.
+    pub(crate) fn reverse() -> Self {
+        Self::new(|address| {
+            let address: IpAddr = address.parse().map_err(io::Error::other)?;
+            // The runtime of a handshake may have no sockets.
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let found = runtime.enable_all().build()?.block_on(async {
+                let resolver = TokioResolver::builder_tokio()?.build()?;
+                resolver.reverse_lookup(address).await
+            });
+            let found = found.map_err(io::Error::other)?;
+            let names = found.answers().iter().filter_map(|it| match &it.data {
+                RData::PTR(name) => Some(name.0.to_ascii()),
+                _ => None,
+            });
+            Ok(names.collect())
+        })
+    }
+}
+
+impl<T: Send + Sync + 'static> Resolver<T> {
+    pub(crate) fn new(lookup: Lookup<T>) -> Self {
         Self {
             lookup,
             names: Mutex::default(),
         }
     }
 
-    pub(crate) async fn has_address(&self, name: &str, address: IpAddr) -> bool {
+    /// Returns true if one of the results for `name` is wanted.
+    pub(crate) async fn finds(&self, name: &str, is_wanted: impl Fn(&T) -> bool) -> bool {
         let Some(mut record) = self.refresh(name) else {
             return false;
         };
-        let is_known = record.borrow().contains(address);
+        let is_known = record.borrow().contains(&is_wanted);
         let limit = if is_known {
             KNOWN_CLIENT_WAIT
         } else {
             Duration::MAX
         };
         let _ = tokio::time::timeout(limit, record.wait_for(|record| !record.is_pending)).await;
-        record.borrow().contains(address)
+        record.borrow().contains(&is_wanted)
     }
 
     /// Starts a lookup if one is due. Returns `None` if too many are running.
-    fn refresh(&self, name: &str) -> Option<watch::Receiver<Record>> {
+    fn refresh(&self, name: &str) -> Option<watch::Receiver<Record<T>>> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         if names.len() >= NAMES_MAX && !names.contains_key(name) {
             names.retain(|_, record| record.borrow().is_pending);
@@ -92,7 +127,9 @@ impl Resolver {
                 return None;
             }
         }
-        let record = names.entry(name.to_owned()).or_default();
+        let record = names
+            .entry(name.to_owned())
+            .or_insert_with(|| watch::Sender::new(Record::EMPTY));
         if record.borrow().is_due() {
             record.send_modify(|record| record.is_pending = true);
             let (lookup, name, record) = (self.lookup, name.to_owned(), record.clone());

@@ -23,7 +23,7 @@ pub struct Settings {
     /// If not empty, a client's certificate must be valid for one of these hosts.
     pub allowed_hostnames: Vec<String>,
     /// A client must connect from a host that its certificate names, so that a stolen key is useless
-    /// elsewhere. Certificates without hosts or with a wildcard are exempt.
+    /// elsewhere. A certificate is exempt if it has no hosts, or if it has a wildcard and names a member's host.
     pub verifies_client_address: bool,
     /// Clients are not offered HTTP/2.
     pub accepts_only_http1: bool,

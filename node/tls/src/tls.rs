@@ -15,10 +15,10 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::callers::Callers;
 use crate::certificate::{Certificate, without_brackets};
 use crate::credentials::{Credentials, Files, OwnCertificate};
 use crate::error::{Error, HandshakeError};
-use crate::resolver::Resolver;
 use crate::settings::{Identity, Settings, Source, Trust};
 use crate::verifier::{Remote, Verifier};
 
@@ -38,7 +38,7 @@ pub struct Tls {
     /// Locked while files are read. Handshakes use `credentials`, so they never wait for a disk.
     files: Arc<Mutex<Files>>,
     credentials: watch::Sender<Credentials>,
-    resolver: Arc<Resolver>,
+    callers: Arc<Callers>,
 }
 
 /// The certificate and CAs that a [`Tls`] currently uses.
@@ -72,7 +72,7 @@ impl Tls {
             settings: Arc::new(settings),
             credentials: watch::Sender::new(files.credentials()),
             files: Arc::new(Mutex::new(files)),
-            resolver: Arc::new(Resolver::system()),
+            callers: Arc::new(Callers::new()),
         })
     }
 
@@ -108,6 +108,11 @@ impl Tls {
         files.set_identity(identity)?;
         self.credentials.send_replace(files.credentials());
         Ok(())
+    }
+
+    /// Replaces the hosts that [`Settings::verifies_client_address`] takes for those of members.
+    pub fn set_member_hosts(&self, hosts: Vec<String>) {
+        self.callers.member_hosts.send_replace(hosts);
     }
 
     /// Describes the certificates in use.
@@ -161,7 +166,7 @@ impl Tls {
         if let Some(certificate) = client.as_ref().map(Remote::certificate)
             && self.settings.verifies_client_address
             && let Some(address) = address
-            && !certificate.allows_address(address, &self.resolver).await
+            && !self.callers.allows(certificate, address).await
         {
             return Err(HandshakeError::Distrusted(format!(
                 "{certificate} is used from {address}, which is not an address of its hosts [{}]",

@@ -44,7 +44,7 @@ pub(crate) struct OptionsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) election_timeout: Option<DurationText>,
     /// Whether members shorten both timeouts according to measured round-trip times, scheduling
-    /// delays and fsync durations. Default: true.
+    /// delays and fsync durations. Default: true if electionTimeout is 1s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) adaptive_timers: Option<bool>,
     /// Level of the nodes' logs. Default: info.

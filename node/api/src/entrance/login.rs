@@ -45,6 +45,16 @@ pub(super) async fn establish(
     Ok(login.unwrap_or_else(|| certificate.clone()))
 }
 
+/// Returns the login of a request for an HTTP endpoint. It never waits, so that monitoring works without a leader.
+pub(super) fn of_http(logins: &Logins, certificate: &Login, headers: &HeaderMap) -> Login {
+    match token_in(headers).map(|token| logins.read(token)) {
+        Some(Reading::Login(Login::InvalidToken) | Reading::Ignored | Reading::Ahead) | None => {
+            certificate.clone()
+        }
+        Some(Reading::Login(login)) => login,
+    }
+}
+
 /// Lets each message of a stream extend its token, as a call does.
 pub(super) fn extending_token(
     logins: &Arc<Logins>,
@@ -67,6 +77,10 @@ pub(super) fn token<'a>(method: &Method, headers: &'a HeaderMap) -> Option<&'a [
     if method.right == Right::Nothing {
         return None;
     }
+    token_in(headers)
+}
+
+fn token_in(headers: &HeaderMap) -> Option<&[u8]> {
     let value = headers
         .get(&TOKEN)
         .or_else(|| headers.get(AUTHORIZATION))?

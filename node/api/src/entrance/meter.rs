@@ -8,6 +8,7 @@ use std::time::Instant;
 use axum::body::{Body, HttpBody};
 use axum::http::Response;
 use bytes::Bytes;
+use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use raftery_replica::accounts::{Account, ClientName};
 use raftery_replica::handle::Handle;
@@ -15,6 +16,7 @@ use raftery_replica::metrics::{Counter, Family, Histogram, Metrics, to_labels};
 use raftery_state::auth::{BACKUP_NAME, Login, MONITORING_NAME};
 
 use super::ending::{CODES, Ending};
+use super::message_count::MessageCount;
 use crate::journal::Journal;
 use crate::methods::{Kind, METHODS, Method};
 use crate::trace;
@@ -34,6 +36,10 @@ pub(super) struct Meters {
 /// All series exist from the start. Otherwise `rate` would miss the first failures.
 struct MethodMetrics {
     started: Counter,
+    /// All unary methods share one series, and so do all streams.
+    requests: Counter,
+    received: Counter,
+    sent: Counter,
     handled: [Counter; CODES.len()],
     seconds: Option<Histogram>,
 }
@@ -59,6 +65,7 @@ pub(super) struct Meter {
     ending: Ending,
     /// Whether `ending` has got the call's trace.
     has_trace: bool,
+    sent: MessageCount,
 }
 
 impl Meters {
@@ -114,6 +121,21 @@ impl MethodMetrics {
                 "Number of calls that have begun",
                 &labels,
             ),
+            requests: metrics.labelled(
+                "etcd_server_client_requests",
+                "Number of calls that have begun, by their type",
+                &[("type", if kind == "unary" { kind } else { "stream" })],
+            ),
+            received: metrics.labelled(
+                "grpc_server_msg_received",
+                "Number of messages from clients",
+                &labels,
+            ),
+            sent: metrics.labelled(
+                "grpc_server_msg_sent",
+                "Number of messages to clients",
+                &labels,
+            ),
             handled: CODES.map(handled),
             seconds: is_timed.then(|| seconds.get_or_create_owned(&to_labels(&labels))),
         }
@@ -132,14 +154,30 @@ impl ConnectionMeters {
     /// Counts a call that begins now.
     pub(super) fn start(&self, method: &'static Method, login: &Login) -> Meter {
         let payer = self.payer(method, login);
-        self.meters.methods[method.position()].started.inc();
+        let metrics = &self.meters.methods[method.position()];
+        metrics.started.inc();
+        metrics.requests.inc();
+        if method.kind != Kind::TwoWay {
+            metrics.received.inc();
+        }
         payer.account.count_request();
         Meter {
             payer,
             began: Instant::now(),
             ending: Ending::new(method),
             has_trace: false,
+            sent: MessageCount::default(),
         }
+    }
+
+    /// Counts the messages of a stream of requests as they arrive.
+    pub(super) fn counting_messages(&self, method: &Method, requests: Body) -> Body {
+        let received = self.meters.methods[method.position()].received.clone();
+        let mut messages = MessageCount::default();
+        Body::new(requests.map_frame(move |frame| {
+            received.inc_by(frame.data_ref().map_or(0, |data| messages.add(data)));
+            frame
+        }))
     }
 
     fn payer(&self, method: &Method, login: &Login) -> Arc<Payer> {
@@ -233,6 +271,8 @@ impl HttpBody for MeteredBody {
         let frame = next.as_ref().and_then(|frame| frame.as_ref().ok());
         if let (Some(meter), Some(data)) = (&mut self.meter, frame.and_then(Frame::data_ref)) {
             meter.account().count_sent(data.len());
+            let metrics = &meter.payer.meters.methods[meter.ending.method.position()];
+            metrics.sent.inc_by(meter.sent.add(data));
             meter.ending.sent_bytes += data.len() as u64;
         } else if let Some(mut meter) = self.meter.take()
             // A body breaks off without trailers if its client holds memory without reading.

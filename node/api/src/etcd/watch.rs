@@ -325,8 +325,10 @@ fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse
             compact_revision: *compact_revision,
             ..head
         },
+        // Go's client reports no cancellation except a compaction. After one, clients list their keys again.
         WatchContent::TooLarge { revision } => pb::WatchResponse {
             canceled: true,
+            compact_revision: revision + 1,
             cancel_reason: format!(
                 "etcdserver: {LARGE_EVENTS} {revision} are too large for one response. Watch fewer \
                  keys, allow fragments, or raise the member's memory limit, --max-response-bytes and \

@@ -113,6 +113,37 @@ fn cancelled(watch_id: i64, compact_revision: i64) -> pb::WatchResponse {
 }
 
 #[tokio::test]
+async fn messages_and_events_are_counted() {
+    let member = TestMember::start().await;
+    let mut client = Client::new(&member).await;
+    let request = pb::WatchCreateRequest {
+        key: "a".into(),
+        ..Default::default()
+    };
+    client.create(request).await;
+    client.put("a").await;
+    client.next().await;
+    let page = member.handle.metrics().encode();
+    for (name, label, value) in [
+        ("grpc_server_msg_received_total", "\"Watch\"", " 1"),
+        ("grpc_server_msg_sent_total", "\"Watch\"", " 2"),
+        ("grpc_server_msg_received_total", "\"Put\"", " 1"),
+        ("grpc_server_msg_sent_total", "\"Put\"", " 1"),
+        ("etcd_server_client_requests_total", "stream", " 1"),
+        ("etcd_debugging_mvcc_events_total", "", " 1"),
+        ("etcd_debugging_mvcc_pending_events_total", "", " 0"),
+    ] {
+        let line = page
+            .lines()
+            .find(|it| it.starts_with(name) && it.contains(label));
+        assert!(
+            line.is_some_and(|it| it.ends_with(value)),
+            "{name}: {line:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn watchers_are_created_and_cancelled_as_in_etcd() {
     let member = TestMember::start().await;
     let mut client = Client::new(&member).await;

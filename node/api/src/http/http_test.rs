@@ -163,7 +163,7 @@ async fn load_balancers_get_the_real_status_with_every_method() {
 #[tokio::test]
 async fn a_parser_of_the_classic_text_format_reads_every_line() {
     let member = TestMember::start().await;
-    let page = metrics_page(member.handle.clone(), NodeTls::default()).await;
+    let page = metrics_page(member.handle.clone(), NodeTls::default(), Login::Anonymous).await;
     let (page, mut names) = (std::str::from_utf8(&page).expect("UTF-8"), Vec::new());
     for line in page.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE ") {

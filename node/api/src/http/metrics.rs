@@ -11,6 +11,7 @@ use raftery_replica::availability::Availability;
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::{Counter, FloatCounter, FloatGauge, Gauge, Info, Metrics};
 use raftery_state::AlarmKind;
+use raftery_state::auth::{Login, Need};
 
 pub(super) use self::process::STARTED_UNIX_S;
 use crate::server::tls::NodeTls;
@@ -18,7 +19,7 @@ use crate::server::tls::NodeTls;
 /// So many clients have series of their own.
 const CLIENTS_MAX: usize = 20;
 
-pub(super) async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
+pub(super) async fn metrics_page(handle: Handle, tls: NodeTls, scraper: Login) -> Bytes {
     let page = Metrics::new();
     for port in tls.ports() {
         port.update_metrics(&page);
@@ -29,7 +30,7 @@ pub(super) async fn metrics_page(handle: Handle, tls: NodeTls) -> Bytes {
     read_store(&page, &handle).await;
     read_prefix_quotas(&page, &handle).await;
     read_ledger(&page, &handle).await;
-    read_clients(&page, &handle);
+    read_clients(&page, &handle, &scraper);
     (handle.metrics().encode() + &page.encode()).into()
 }
 
@@ -131,10 +132,15 @@ async fn read_ledger(page: &Metrics, handle: &Handle) {
 }
 
 #[rustfmt::skip]
-fn read_clients(page: &Metrics, handle: &Handle) {
+fn read_clients(page: &Metrics, handle: &Handle, scraper: &Login) {
     let all = handle.accounts().total();
     page.add("etcd_network_client_grpc_received_bytes", "Bytes received in client requests", all.received_bytes);
     page.add("etcd_network_client_grpc_sent_bytes", "Bytes sent in responses to clients", all.sent_bytes);
+    // The other series name users and their addresses.
+    let is_root = handle.with_auth(|auth| !auth.is_enabled() || auth.check(scraper, Need::Root).is_ok());
+    if !is_root && *scraper != Login::Monitoring {
+        return;
+    }
     for client in handle.accounts().busiest(Instant::now(), CLIENTS_MAX) {
         let (labels, total) = ([("user", &*client.name.user), ("address", &*client.name.address)], client.total);
         for (name, help, value) in [

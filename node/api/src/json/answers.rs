@@ -1,8 +1,8 @@
 //! Turns the answer of a gRPC call into a JSON answer.
 //!
 //! JSON is made piece by piece, as fast as the client reads, so the pool that holds the gRPC answer sees the
-//! client's progress. Only a stream on HTTP/1.1 needs the JSON of a whole message at once: clients such as
-//! etcd3gw parse each chunk as a document.
+//! client's progress. Only HTTP/1.1 needs the JSON of a whole message at once: clients such as etcd3gw and
+//! Net::Etcd parse each chunk as a document.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -30,13 +30,11 @@ const LINE_START: &[u8] = b"{\"result\":";
 const LINE_END: &[u8] = b"}\n";
 
 /// How the messages of an answer are sent.
-pub(super) enum Form {
-    /// One document.
-    Unary,
-    /// A line for each message.
-    Lines,
-    /// A line for each message, in one chunk of HTTP/1.1.
-    Chunks(Http1Link, Resources),
+pub(super) struct Form {
+    /// One document, instead of a line for each message.
+    pub(super) is_unary: bool,
+    /// With HTTP/1.1, each message is one chunk.
+    pub(super) chunks: Option<(Http1Link, Resources)>,
 }
 
 /// The messages of one gRPC answer.
@@ -74,12 +72,17 @@ pub(super) async fn respond(
         Some(status) if status.code() != Code::Ok => Err(status),
         Some(_) | None => answers.next().await,
     };
-    let is_unary = matches!(answers.form, Form::Unary);
+    let is_unary = answers.form.is_unary;
     match first {
         Err(status) if is_unary || status.metadata().contains_key(BAD_JSON) => refusal(&status),
         Err(status) => stream_refusal(&status),
         Ok(None) => json_response(Body::empty()),
-        Ok(Some(whole)) if is_unary && answers.unfinished.is_none() => {
+        // Without a chunk, clients that parse the first bytes to arrive would get only a part of a larger document.
+        Ok(Some(whole))
+            if is_unary
+                && answers.unfinished.is_none()
+                && whole.len() <= SMALL_ANSWER_BYTES_MAX =>
+        {
             // The call would count as canceled unless its status is read.
             let _ = answers.receive().await;
             json_response(whole)
@@ -94,8 +97,7 @@ impl Answers {
             let Some(mut answers) = answers else {
                 return Ok(None);
             };
-            let is_between_lines =
-                answers.unfinished.is_none() && !matches!(answers.form, Form::Unary);
+            let is_between_lines = answers.unfinished.is_none() && !answers.form.is_unary;
             let closing = answers.closing.clone();
             let next = tokio::select! {
                 next = answers.next() => next,
@@ -118,16 +120,18 @@ impl Answers {
             tokio::task::yield_now().await;
         }
         let mut piece = Vec::new();
-        let is_line = !matches!(self.form, Form::Unary);
+        let is_line = !self.form.is_unary;
         let mut encoder = match self.unfinished.take() {
             Some(encoder) => encoder,
             None => {
                 let Some(bytes) = self.next_length().await? else {
                     return Ok(None);
                 };
-                if let Form::Chunks(link, resources) = &self.form {
-                    let (link, resources) = (link.clone(), resources.clone());
-                    return self.chunk(bytes, &link, &resources).await.map(Some);
+                if let Some((link, resources)) = self.form.chunks.clone()
+                    && let Some(chunk) = self.chunk(bytes, &link, &resources).await?
+                {
+                    self.last_piece_bytes = chunk.len();
+                    return Ok(Some(chunk));
                 }
                 if is_line {
                     piece.extend_from_slice(LINE_START);
@@ -151,34 +155,42 @@ impl Answers {
         }
     }
 
-    /// Returns the whole line for a message of this size. A large one counts towards the pool of answers until it
-    /// is sent.
+    /// Returns the whole JSON for a message of this size. A large one counts towards the pool of answers until it
+    /// is sent. Returns `None` for a unary answer that the pool cannot hold now.
     async fn chunk(
         &mut self,
         bytes: usize,
         link: &Http1Link,
         resources: &Resources,
-    ) -> Result<Bytes, Status> {
-        let message = self.message;
-        self.last_piece_bytes = bytes;
+    ) -> Result<Option<Bytes>, Status> {
+        let (message, is_unary) = (self.message, self.form.is_unary);
+        let convert = if is_unary { document } else { line };
         if bytes <= SMALL_ANSWER_BYTES_MAX {
-            return Ok(line(message, self.take(bytes).await?)?.into());
+            return Ok(Some(convert(message, self.take(bytes).await?)?.into()));
         }
         let running = resources.handle.running_cell().get();
         let budget = &running.ok_or(RequestError::NotOpen)?.answers;
+        let (pool, caller) = (&budget.memory, resources.caller);
         let most = (bytes * (1 + JSON_PER_MESSAGE_BYTE)) as u64;
-        let memory = budget
-            .memory
-            .take_within(resources.caller, most, STALL_MAX)
-            .await?;
+        let memory = match is_unary {
+            true if most > pool.counted_max() => None,
+            // The gRPC answer holds memory of the same pool, so requests that waited here would block each other.
+            true => pool.try_take(caller, most),
+            false => Some(pool.take_within(caller, most, STALL_MAX).await?),
+        };
+        let Some(memory) = memory else {
+            return Ok(None);
+        };
         let encoded = self.take(bytes).await?;
-        let (line, memory) = resources
-            .convert(bytes, move || (line(message, encoded), memory))
+        let (json, memory) = resources
+            .convert(bytes, move || (convert(message, encoded), memory))
             .await?;
-        let line = line?;
-        budget.check_size(line.len() as u64)?;
-        let memory = memory.shrink_to(line.len() as u64);
-        Ok(link.holding(line, memory))
+        let json = json?;
+        if !is_unary {
+            budget.check_size(json.len() as u64)?;
+        }
+        let memory = memory.shrink_to(json.len() as u64);
+        Ok(Some(link.holding(json, memory)))
     }
 
     /// Returns the size of the next message, or `None` if the call has ended without an error.
@@ -240,15 +252,28 @@ impl Answers {
 }
 
 /// Returns the line of a stream for a whole message.
-pub(super) fn line(message: MessageType, mut encoded: Bytes) -> Result<Vec<u8>, Malformed> {
-    let mut line = LINE_START.to_vec();
-    let mut encoder = Encoder::begin(message, encoded.len(), &mut line);
-    if encoder.write(&mut encoded, &mut line, usize::MAX)? != Pause::Done {
+pub(super) fn line(message: MessageType, encoded: Bytes) -> Result<Vec<u8>, Malformed> {
+    enclosed(LINE_START, message, encoded, LINE_END)
+}
+
+fn document(message: MessageType, encoded: Bytes) -> Result<Vec<u8>, Malformed> {
+    enclosed(b"", message, encoded, b"")
+}
+
+fn enclosed(
+    start: &[u8],
+    message: MessageType,
+    mut encoded: Bytes,
+    end: &[u8],
+) -> Result<Vec<u8>, Malformed> {
+    let mut json = start.to_vec();
+    let mut encoder = Encoder::begin(message, encoded.len(), &mut json);
+    if encoder.write(&mut encoded, &mut json, usize::MAX)? != Pause::Done {
         return Err(Malformed);
     }
-    line.extend_from_slice(LINE_END);
-    line.shrink_to_fit();
-    Ok(line)
+    json.extend_from_slice(end);
+    json.shrink_to_fit();
+    Ok(json)
 }
 
 impl From<Malformed> for Status {

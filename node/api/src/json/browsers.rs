@@ -12,6 +12,22 @@ use raftery_config::NodeConfig;
 
 use crate::server::http1::Http1Link;
 
+/// Returns the refusal for a request from a page whose origin isn't listed. A browser sends a POST without asking the
+/// server first, so hiding the response is not enough. The page's own origin gets no exception, since a page can point
+/// its name at this node (DNS rebinding).
+pub(crate) fn refuse_origin(origins: &[String], request: &HeaderMap) -> Option<Response<Body>> {
+    let origin = request.get(ORIGIN)?;
+    if origins
+        .iter()
+        .any(|listed| listed == "*" || listed == origin)
+    {
+        return None;
+    }
+    let text = "the Origin header was unrecognized: web pages may call only the client port, and only if --cors lists \
+                their origin\n";
+    Some((StatusCode::FORBIDDEN, text).into_response())
+}
+
 /// Returns false if a page tries to get past these settings by posting a gRPC message. A proxy for gRPC-Web passes
 /// the origin on, but with gRPC's content type, which a page can only send to its own host.
 pub(crate) fn may_call_grpc(config: &NodeConfig, request: &Request<Body>) -> bool {
@@ -21,6 +37,7 @@ pub(crate) fn may_call_grpc(config: &NodeConfig, request: &Request<Body>) -> boo
     };
     !request.headers().contains_key(ORIGIN)
         || (request.headers().get(CONTENT_TYPE).is_some_and(is_grpc)
+            && refuse_origin(&config.cors, request.headers()).is_none()
             && refuse_host(&config.host_whitelist, request).is_none())
 }
 
@@ -77,7 +94,7 @@ pub(super) fn cors_headers(origins: &[String], request: &HeaderMap) -> HeaderMap
 }
 
 fn allows_all(list: &[String]) -> bool {
-    list.is_empty() || list.iter().any(|listed| listed == "*")
+    list.iter().any(|listed| listed == "*")
 }
 
 fn without_port(authority: &str) -> &str {

@@ -252,6 +252,7 @@ async fn an_endless_document_is_refused() {
 async fn without_the_gateway_no_page_reaches_a_service() {
     let config = NodeConfig {
         enable_grpc_gateway: false,
+        cors: vec!["*".to_owned()],
         ..NodeConfig::default()
     };
     let member = TestMember::with_config(config).await;
@@ -272,6 +273,7 @@ async fn without_the_gateway_no_page_reaches_a_service() {
 async fn a_proxy_may_pass_an_origin_to_a_listed_host() {
     let config = NodeConfig {
         host_whitelist: vec!["listed".to_owned()],
+        cors: vec!["https://example.com".to_owned()],
         ..NodeConfig::default()
     };
     let member = TestMember::with_config(config).await;

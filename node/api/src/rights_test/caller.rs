@@ -13,7 +13,9 @@ use http_body_util::BodyExt;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use raftery_proto::etcdserverpb as pb;
-use raftery_tls::{Authority, Http, Profile, Settings, Source, Tls, Trust, Usage, valid_for};
+use raftery_tls::{
+    Authority, Http, Profile, Remote, Settings, Source, Tls, Trust, Usage, valid_for,
+};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -69,7 +71,7 @@ impl Way {
 #[derive(Clone)]
 pub(super) struct Caller {
     connection: ServiceRouter,
-    token: Option<String>,
+    pub(super) token: Option<String>,
 }
 
 /// The messages that answer a gRPC call.
@@ -83,35 +85,39 @@ pub(super) struct Answers {
 /// Sends the messages of a stream.
 pub(super) struct Requests(UnboundedSender<Bytes>);
 
+/// Only a handshake yields a verified certificate, so this makes one on a loopback port.
+pub(super) async fn verified(common_name: &str) -> Option<Remote> {
+    let validity = valid_for(Duration::from_secs(3_600));
+    let authority = Authority::generate("test CA", validity.clone()).unwrap();
+    let profile = Profile {
+        common_name: common_name.into(),
+        hosts: vec!["localhost".into()],
+        usage: Usage::Both,
+        validity,
+    };
+    let settings = Settings {
+        identity: Some((&authority.issue(&profile).unwrap()).into()),
+        trust: Trust::Authorities(Source::Pem(authority.pem().certificate.clone())),
+        requires_client_certificate: true,
+        ..Settings::default()
+    };
+    let tls = Tls::new(settings).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let outgoing = TcpStream::connect(listener.local_addr().unwrap()).await;
+    let connecting = tls.connect(outgoing.unwrap(), "localhost", Http::V2);
+    let accepting = tls.accept(listener.accept().await.unwrap().0);
+    let (_, (_, certificate)) = tokio::try_join!(connecting, accepting).unwrap();
+    certificate
+}
+
 impl Caller {
     pub(super) fn anonymous(member: &TestMember) -> Self {
         let (connection, token) = (member.connect(None), None);
         Self { connection, token }
     }
 
-    /// Only a handshake yields a verified certificate, so this makes one on a loopback port.
     pub(super) async fn with_certificate(member: &TestMember, common_name: &str) -> Self {
-        let validity = valid_for(Duration::from_secs(3_600));
-        let authority = Authority::generate("test CA", validity.clone()).unwrap();
-        let profile = Profile {
-            common_name: common_name.into(),
-            hosts: vec!["localhost".into()],
-            usage: Usage::Both,
-            validity,
-        };
-        let settings = Settings {
-            identity: Some((&authority.issue(&profile).unwrap()).into()),
-            trust: Trust::Authorities(Source::Pem(authority.pem().certificate.clone())),
-            requires_client_certificate: true,
-            ..Settings::default()
-        };
-        let tls = Tls::new(settings).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let outgoing = TcpStream::connect(listener.local_addr().unwrap()).await;
-        let connecting = tls.connect(outgoing.unwrap(), "localhost", Http::V2);
-        let accepting = tls.accept(listener.accept().await.unwrap().0);
-        let (_, (_, certificate)) = tokio::try_join!(connecting, accepting).unwrap();
-        let (connection, token) = (member.connect(certificate), None);
+        let (connection, token) = (member.connect(verified(common_name).await), None);
         Self { connection, token }
     }
 

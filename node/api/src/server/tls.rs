@@ -9,7 +9,7 @@ mod self_signed;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raftery_config::{NodeConfig, PortTlsConfig};
+use raftery_config::{ClusterStart, NodeConfig, PortTlsConfig, host_of};
 use raftery_replica::handle::Handle;
 use raftery_tls::Protocol;
 
@@ -43,9 +43,13 @@ impl NodeTls {
             let load = |port| PortTls::load(name, port, protocol.clone(), config).map(Arc::new);
             port.as_ref().map(load).transpose()
         };
+        let peer = load("peer", &tls.peer)?;
+        if let Some(port) = &peer {
+            port.tls.set_member_hosts(member_hosts(config, Vec::new()));
+        }
         Ok(Self {
             client: load("client", &tls.client)?,
-            peer: load("peer", &tls.peer)?,
+            peer,
             admin: load("admin", &tls.admin)?,
         })
     }
@@ -75,6 +79,20 @@ impl NodeTls {
         }
     }
 
+    /// Tells the peer port the hosts of the members, until the future is dropped.
+    pub async fn follow_members(self, handle: Handle) {
+        let Some(port) = self.peer else {
+            return;
+        };
+        loop {
+            let members = handle.members().await.into_values();
+            let urls = members.flat_map(|it| it.peer_urls).collect();
+            port.tls
+                .set_member_hosts(member_hosts(handle.config(), urls));
+            tokio::time::sleep(RELOAD_PERIOD).await;
+        }
+    }
+
     pub(crate) fn ports(&self) -> impl Iterator<Item = &PortTls> {
         [&self.client, &self.peer, &self.admin]
             .into_iter()
@@ -95,6 +113,18 @@ impl NodeTls {
         }
         Ok(())
     }
+}
+
+/// Returns the hosts of the recorded peer URLs, and of those in the settings.
+fn member_hosts(config: &NodeConfig, mut urls: Vec<String>) -> Vec<String> {
+    urls.extend_from_slice(&config.initial_advertise_peer_urls);
+    if let ClusterStart::Static {
+        initial_cluster, ..
+    } = &config.start
+    {
+        urls.extend(initial_cluster.values().flatten().cloned());
+    }
+    Vec::from_iter(urls.iter().filter_map(|url| Some(host_of(url)?.to_owned())))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 
 use super::*;
-use crate::{Invocation, parse};
+use crate::{Invocation, parse_keeping};
 
 const SECURE: &str = "
 listen-client-urls: https://0.0.0.0:1,http://127.0.0.1:2
@@ -16,12 +16,31 @@ client-transport-security: {cert-file: a, key-file: b, client-cert-auth: true}
 peer-transport-security: {cert-file: a, key-file: b, client-cert-auth: true}
 ";
 
-/// Returns the warnings, and why a first start is refused. `FILE` stands for the file in both.
-fn outcome(
+const STRICT: &str = "
+listen-admin-urls: https://0.0.0.0:5
+admin-cert-file: a
+admin-key-file: b
+admin-trusted-ca-file: c
+trusted-ca-file: c
+peer-trusted-ca-file: c
+ledger-mongodb-ca-file: c
+client-crl-file: d
+peer-crl-file: d
+client-cert-allowed-cn: a,b
+client-cert-allowed-hostname: a
+peer-cert-allowed-cn: a
+peer-cert-allowed-hostname: a
+cipher-suites: a
+tls-min-version: TLS1.3
+";
+
+/// Returns the settings, and the flag that names the file.
+fn parsed(
     file: &str,
     flags: &[&str],
     variables: &[(&str, &str)],
-) -> (Vec<String>, Option<String>) {
+    is_kept: bool,
+) -> (NodeConfig, String) {
     let path = tempfile::NamedTempFile::new().expect("temporary file");
     std::fs::write(&path, file).expect("written");
     let file_flag = format!("--config-file={}", path.path().display());
@@ -29,10 +48,20 @@ fn outcome(
         .into_iter()
         .chain(flags.iter().copied());
     let variables = variables.iter().map(|(k, v)| (k.into(), v.into()));
-    let Invocation::Run { config, .. } = parse(args.map(OsString::from), variables).expect("valid")
-    else {
+    let parsed = parse_keeping(args.map(OsString::from), variables, &|_, _| is_kept);
+    let Invocation::Run { config, .. } = parsed.expect("valid") else {
         panic!("printed");
     };
+    (*config, file_flag)
+}
+
+/// Returns the warnings, and why a first start is refused. `FILE` stands for the file in both.
+fn outcome(
+    file: &str,
+    flags: &[&str],
+    variables: &[(&str, &str)],
+) -> (Vec<String>, Option<String>) {
+    let (config, file_flag) = parsed(file, flags, variables, false);
     let short = |text: &String| text.replace(&file_flag, "FILE");
     let refusal = config.check_first_start().err();
     let warnings = config.warnings.iter().map(short).collect();
@@ -61,58 +90,95 @@ fn each_override_is_reported_without_its_values() {
 }
 
 #[test]
-fn a_variable_that_removes_protection_ends_a_first_start() {
-    for (key, value, harm) in [
+fn no_flag_or_variable_weakens_the_tls_of_the_file() {
+    let strict = format!("{SECURE}{STRICT}");
+    let managed = "{managed: true, listen-admin-urls: 'http://127.0.0.1:5', listen-peer-urls: 'https://0.0.0.0:4'}";
+    for (file, key, value) in [
+        (SECURE, "listen-client-urls", "http://0.0.0.0:1"),
+        (SECURE, "listen-client-http-urls", "http://0.0.0.0:9"),
+        (SECURE, "listen-metrics-urls", "http://0.0.0.0:3"),
         (
-            "listen-client-urls",
-            "http://0.0.0.0:1",
-            "turns off TLS with http://0.0.0.0:1",
-        ),
-        (
-            "listen-metrics-urls",
-            "http://0.0.0.0:3",
-            "turns off TLS with http://0.0.0.0:3",
-        ),
-        (
+            SECURE,
             "listen-peer-urls",
             "https://0.0.0.0:4,http://[::]:5",
-            "turns off TLS with http://[::]:5",
         ),
+        (SECURE, "advertise-client-urls", "http://a:1"),
+        (SECURE, "initial-advertise-peer-urls", "http://a:4"),
         (
+            SECURE,
             "initial-cluster",
             "default=https://a:4,b=http://b:4",
-            "turns off TLS with http://b:4",
         ),
-        ("client-cert-auth", "false", "turns off client certificates"),
-        (
-            "peer-client-cert-auth",
-            "false",
-            "turns off client certificates",
-        ),
-        (
-            "ledger-mongodb-tls",
-            "false",
-            "permits connections to MongoDB without TLS",
-        ),
+        (SECURE, "client-cert-auth", "false"),
+        (SECURE, "peer-client-cert-auth", "false"),
+        (SECURE, "peer-skip-client-san-verification", "true"),
+        (SECURE, "ledger-mongodb-tls", "false"),
+        (SECURE, "tls-max-version", "TLS1.2"),
+        (SECURE, "cert-file", ""),
+        (SECURE, "peer-key-file", ""),
+        (&strict, "listen-admin-urls", "http://127.0.0.1:5"),
+        (&strict, "trusted-ca-file", ""),
+        (&strict, "trusted-ca-file", "other"),
+        (&strict, "peer-trusted-ca-file", "other"),
+        (&strict, "admin-trusted-ca-file", "other"),
+        (&strict, "ledger-mongodb-ca-file", "other"),
+        (&strict, "client-crl-file", "other"),
+        (&strict, "peer-crl-file", ""),
+        (&strict, "client-cert-allowed-cn", "a,c"),
+        (&strict, "client-cert-allowed-hostname", ""),
+        (&strict, "peer-cert-allowed-cn", "b"),
+        (&strict, "peer-cert-allowed-hostname", "b"),
+        (&strict, "cipher-suites", "a,b"),
+        (&strict, "tls-min-version", "TLS1.2"),
+        (managed, "peer-auto-tls", "true"),
     ] {
-        let variable = variable_of(key);
-        let expected = format!(
-            "{variable} overrides {key} of FILE and {harm}; unset the environment variable, or make the file \
-             agree with it"
-        );
-        assert_eq!(
-            outcome(SECURE, &[], &[(&variable, value)]).1,
-            Some(expected)
-        );
-        // A flag is the user's own choice.
-        let flag = format!("--{key}={value}");
-        assert_eq!(outcome(SECURE, &[&flag], &[(&variable, value)]).1, None);
+        let (variable, flag) = (variable_of(key), format!("--{key}={value}"));
+        let (expected, _) = parsed(file, &[], &[], false);
+        let variables = [(variable.as_str(), value)];
+        // An empty variable counts as missing.
+        let skipped = usize::from(value.is_empty());
+        for (origin, flags) in [(&variable, &[][..]), (&format!("--{key}"), &[&*flag])]
+            .into_iter()
+            .skip(skipped)
+        {
+            let (mut config, _) = parsed(file, flags, &variables, false);
+            let warning = config.warnings.pop().unwrap_or_default();
+            assert!(
+                warning.starts_with(&format!("{origin} is ignored")),
+                "{flag}"
+            );
+            assert_eq!(config, expected, "{flag}");
+        }
     }
 }
 
 #[test]
+fn the_old_name_of_a_variable_is_ignored_too() {
+    let variable = (
+        "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION",
+        "true",
+    );
+    let (config, _) = parsed(SECURE, &[], &[variable], false);
+    assert!(config.tls.peer.expect("has TLS").verifies_client_address);
+}
+
+#[test]
+fn a_kept_variable_is_used_and_reported() {
+    let (config, _) = parsed(SECURE, &[], &[("ETCD_CLIENT_CERT_AUTH", "false")], true);
+    assert_eq!(config.kept_overrides[0].key, "client-cert-auth");
+    assert_eq!(config.check_first_start(), Ok(()));
+    assert!(
+        !config
+            .tls
+            .client
+            .expect("has TLS")
+            .requires_client_certificate
+    );
+}
+
+#[test]
 fn a_variable_that_keeps_protection_only_warns() {
-    let with_ca = format!("{SECURE}trusted-ca-file: c");
+    let with_ca = format!("{SECURE}{STRICT}");
     for (file, variable) in [
         (
             SECURE,
@@ -122,6 +188,8 @@ fn a_variable_that_keeps_protection_only_warns() {
             ),
         ),
         (&with_ca, ("ETCD_CLIENT_CERT_AUTH", "false")),
+        (&with_ca, ("ETCD_CLIENT_CERT_ALLOWED_CN", "a")),
+        (&with_ca, ("ETCD_CERT_FILE", "other")),
         (
             "listen-peer-urls: http://127.0.0.1:1",
             ("ETCD_LISTEN_PEER_URLS", "http://0.0.0.0:1"),
@@ -129,6 +197,7 @@ fn a_variable_that_keeps_protection_only_warns() {
     ] {
         let (warnings, refusal) = outcome(file, &[], &[variable]);
         assert_eq!((warnings.len(), refusal), (1, None), "{variable:?}");
+        assert!(warnings[0].contains(" overrides "), "{warnings:?}");
     }
 }
 

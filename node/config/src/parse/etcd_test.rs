@@ -279,6 +279,15 @@ fn http_and_logins_are_the_same_in_flags_variables_and_files() {
 }
 
 #[test]
+fn the_key_for_a_bump_names_its_counterpart() {
+    let refusal = run_with_file("force-new-cluster-bump-amount: 1000").expect_err("refused");
+    assert!(
+        refusal.to_string().ends_with("rename it to bump-revision"),
+        "{refusal}"
+    );
+}
+
+#[test]
 fn values_that_released_nodes_ignored_still_start() {
     let flags = ["--cors=", "--host-whitelist=", "--discovery-srv="].map(str::to_owned);
     assert_eq!(run(&flags, &[]).expect("valid").0, NodeConfig::default());

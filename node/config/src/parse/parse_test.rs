@@ -121,11 +121,15 @@ fn switches_take_the_spellings_of_go() {
 }
 
 #[test]
-fn timers_are_adaptive_unless_switched_off() {
+fn only_the_default_election_timeout_adapts_by_default() {
     let with = |flags: &[&'static str], variables| {
         run_with(flags, variables).expect("valid").adaptive_timers
     };
     assert!(with(&[], &[]));
+    assert!(with(&["--election-timeout=1000"], &[]));
+    assert!(!with(&["--election-timeout=5000"], &[]));
+    assert!(!with(&["--election-timeout=500"], &[]));
+    assert!(with(&["--election-timeout=5s", "--adaptive-timers"], &[]));
     assert!(!with(&["--adaptive-timers=false"], &[]));
     assert!(!with(&[], &[("ETCD_ADAPTIVE_TIMERS", "false")]));
 }

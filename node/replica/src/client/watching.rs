@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use self::watched_ranges::WatchedRanges;
 use super::Client;
 use crate::error::RequestError;
+use crate::limits::caller::Caller;
 use crate::limits::pool::Transfer;
 use crate::watch::{WatchRequests, WatchResponses};
 
@@ -33,6 +34,7 @@ pub struct WatchSender {
 #[derive(Debug)]
 pub struct WatchReceiver {
     client: Client,
+    caller: Caller,
     responses: WatchResponses,
     requested: Requested,
     /// The ranges of the watchers, as of the last response that was returned. Only the ranges of users are
@@ -56,6 +58,7 @@ impl Client {
         };
         let receiver = WatchReceiver {
             client: self.clone(),
+            caller: Caller::current(),
             responses,
             requested: Arc::clone(&sender.requested),
             watched: WatchedRanges::default(),
@@ -146,9 +149,13 @@ impl WatchReceiver {
                 self.watched.insert(id, range);
             }
             WatchContent::Refused(_) => drop(lock(&self.requested).pop_front()),
-            WatchContent::Cancelled
-            | WatchContent::Compacted { .. }
-            | WatchContent::TooLarge { .. } => self.watched.remove(response.watch_id),
+            WatchContent::Cancelled | WatchContent::Compacted { .. } => {
+                self.watched.remove(response.watch_id);
+            }
+            WatchContent::TooLarge { revision } => {
+                self.watched.remove(response.watch_id);
+                self.client.shared.skipped.add(self.caller, revision);
+            }
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use futures::Stream;
 use raftery_watch::{StreamId, WatchContent, WatchRequest, WatchResponse};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::metrics::{EventMetrics, PendingEvents};
 use super::{StreamRequest, WatchInput};
 use crate::error::RequestError;
 use crate::limits::accounts::Account;
@@ -79,6 +80,7 @@ struct QueuedResponse {
     response: WatchResponse,
     bytes: usize,
     claim: Option<Claim>,
+    _pending: Option<PendingEvents>,
 }
 
 /// What a response holds until the client has read it.
@@ -102,6 +104,7 @@ pub(super) struct StreamQueue {
     responses: mpsc::UnboundedSender<QueuedResponse>,
     room: Arc<Room>,
     events: Arc<Pool>,
+    metrics: EventMetrics,
     /// The bytes of new events since the last whole block.
     uncounted_bytes: usize,
     /// The watcher whose last response was a fragment. Go's client joins fragments only if no other response
@@ -139,11 +142,18 @@ impl StreamQueue {
     fn send(&self, response: WatchResponse, claim: Option<Claim>) {
         let bytes = response_bytes(&response);
         self.room.unread_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let pending = match &response.content {
+            WatchContent::Events(list, _) | WatchContent::Fragment(list, _) => {
+                Some(self.metrics.add(list.events().len()))
+            }
+            _ => None,
+        };
         // An error means that the client has left. The watch task will learn that.
         let _ = self.responses.send(QueuedResponse {
             response,
             bytes,
             claim,
+            _pending: pending,
         });
     }
 
@@ -299,6 +309,7 @@ pub(super) fn new_stream(
     stream: StreamId,
     caller: Caller,
     events: &Arc<Pool>,
+    metrics: &EventMetrics,
     inputs: &mpsc::UnboundedSender<WatchInput>,
 ) -> (StreamQueue, WatchRequests, WatchResponses) {
     let (responses_out, responses) = mpsc::unbounded_channel();
@@ -310,6 +321,7 @@ pub(super) fn new_stream(
         responses: responses_out,
         room: Arc::clone(&room),
         events: Arc::clone(events),
+        metrics: metrics.clone(),
         uncounted_bytes: 0,
         fragmenting: None,
         deferred: Vec::new(),

@@ -195,16 +195,18 @@ async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_follow_what_is_measured_unless_they_are_fixed() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
+    // One of the two members with the defaults is a follower.
+    let mut cluster = Cluster::new(4)?;
+    cluster.nodes[1].override_default("election-timeout", "5000", "tests this flag");
     cluster.nodes[2].override_default("adaptive-timers", "false", "tests this flag");
     cluster.start().await?;
     wait::until("the timeout falls", ADAPTATION_LIMIT, async || {
         let leader = cluster.leader(TIMEOUT).await?.0;
         for (index, node) in cluster.nodes.iter().enumerate() {
             let timeout = election_timeout(node).await?;
-            if index == 2 {
+            if let Some(fixed) = [None, Some(5.0), Some(1.0), None][index] {
                 ensure!(
-                    (timeout - 1.0).abs() < 1e-9,
+                    (timeout - fixed).abs() < 1e-9,
                     "the fixed timeout changed to {timeout} s"
                 );
             } else if index != leader {

@@ -146,6 +146,7 @@ async fn a_stall_of_all_members_does_not_change_the_leader() -> Outcome {
                 "3000",
                 "the leader must outlast the stall",
             );
+            node.set("adaptive-timers", "true");
         }
         cluster.start().await?;
         let ((leader, before), _) = wait::until("the timeouts fall", 3 * TIMEOUT, async || {

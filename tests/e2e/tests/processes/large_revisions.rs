@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use etcd_client::{DeleteOptions, PutOptions, TxnOp};
+use etcd_client::{DeleteOptions, GetOptions, PutOptions, TxnOp, WatchOptions};
 use futures::channel::mpsc;
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
@@ -134,6 +134,53 @@ async fn live_and_lagging_watchers_get_a_large_revision_in_fragments() -> Outcom
             .cancel_reason
             .contains("too large for one response")
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_that_is_too_large_looks_like_a_compaction() -> Outcome {
+    let cluster = member_with(24).await?;
+    let node = &cluster.nodes[0];
+    let before = fill(node, KEYS, 0).await?;
+    let large = delete_all(node).await?;
+    let mut client = node.client().await?;
+    let from = |revision| {
+        Some(
+            WatchOptions::new()
+                .with_prefix()
+                .with_start_revision(revision),
+        )
+    };
+    let at = |revision| Some(GetOptions::new().with_revision(revision));
+    let mut watch = client.watch("many/", from(large)).await?;
+    let end = loop {
+        let answer = watch.message().await?.context("the stream has ended")?;
+        if answer.canceled() {
+            break answer;
+        }
+    };
+    assert_eq!(end.compact_revision(), large + 1);
+    // An informer lists at its last revision first, and would watch from there again.
+    let refusal = client
+        .get("many/", at(before))
+        .await
+        .expect_err("looks compacted");
+    assert!(
+        refusal.to_string().contains("has been compacted"),
+        "{refusal}"
+    );
+    client.get("many/", at(large)).await?;
+    node.client().await?.get("many/", at(before)).await?;
+
+    let mut watch = client.watch("many/", from(large + 1)).await?;
+    client.put("many/later", "", None).await?;
+    while (watch
+        .message()
+        .await?
+        .context("the stream has ended")?
+        .events())
+    .is_empty()
+    {}
     Ok(())
 }
 

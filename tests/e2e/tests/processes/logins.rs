@@ -4,4 +4,5 @@ mod declared;
 mod jwt;
 mod load;
 mod member;
+pub(crate) mod namesakes;
 mod passwords;

@@ -2,6 +2,7 @@
 
 mod first;
 mod ledger;
+mod protections;
 mod upgrade;
 
 use std::os::linux::net::SocketAddrExt;
@@ -442,7 +443,7 @@ async fn wait_for_default_version(cluster: &Cluster) -> Result<()> {
     crate::versions::wait_for_trial(cluster, WITHOUT_TRIAL.0, next).await
 }
 
-async fn wait_for_version(cluster: &Cluster, expected: ClusterVersion) -> Result<()> {
+pub(crate) async fn wait_for_version(cluster: &Cluster, expected: ClusterVersion) -> Result<()> {
     for node in &cluster.nodes {
         wait::until("the node has the cluster version", TIMEOUT, async || {
             let version = node.metric("raftery_cluster_version").await?;

@@ -39,19 +39,10 @@ async fn harmful_variables_stop_a_first_start_but_no_member() -> Outcome {
     let node = &mut cluster.nodes[0];
     node.flag_style = FlagStyle::Environment;
     node.set("config-file", &file.display().to_string());
-    let https = node.client_url().replace("http:", "https:");
-    let harmful = format!(
-        "listen-client-urls: {https}\ndata-dir: {}",
-        old_data.display()
-    );
-    let harms = [
-        "ETCD_LISTEN_CLIENT_URLS overrides listen-client-urls of --config-file=",
-        "ETCD_DATA_DIR overrides data-dir of --config-file=",
-    ];
+    let harmful = format!("data-dir: {}", old_data.display());
+    let harm = "ETCD_DATA_DIR overrides data-dir of --config-file=";
     std::fs::write(&file, &harmful)?;
-    for harm in harms {
-        is_refused(node, harm).await?;
-    }
+    is_refused(node, harm).await?;
 
     std::fs::write(&file, "initial-cluster-token: secret")?;
     node.start()?;
@@ -61,20 +52,30 @@ async fn harmful_variables_stop_a_first_start_but_no_member() -> Outcome {
 
     node.kill()?;
     std::fs::write(&file, &harmful)?;
-    let earlier = node.log().len();
     node.start()?;
     node.serves(TIMEOUT).await?;
-    let log = node.log().split_off(earlier);
-    let mut errors = log
-        .lines()
-        .filter(|line| line.contains(r#""level":"error""#));
-    for harm in harms {
-        assert!(errors.clone().any(|line| line.contains(harm)), "{log}");
+    assert!(logs(node, "warn", &format!("overridden unsafely. {harm}")));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_variable_never_removes_the_tls_of_the_file() -> Outcome {
+    let mut cluster = Cluster::with_tls(1)?;
+    let file = cluster.directory().join("node.yaml");
+    let node = &mut cluster.nodes[0];
+    std::fs::write(&file, format!("listen-client-urls: {}", node.client_url()))?;
+    node.set("config-file", &file.display().to_string());
+    node.unset("listen-client-urls");
+    let plaintext = node.client_url().replace("https:", "http:");
+    node.environment
+        .push(("ETCD_LISTEN_CLIENT_URLS".to_owned(), plaintext));
+    // The second start has data.
+    for _ in 0..2 {
+        node.start()?;
+        node.serves(TIMEOUT).await?;
+        node.kill()?;
     }
-    assert!(
-        errors.all(|line| line.contains("because it has data")),
-        "{log}"
-    );
+    assert!(logs(node, "warn", "ETCD_LISTEN_CLIENT_URLS is ignored"));
     Ok(())
 }
 

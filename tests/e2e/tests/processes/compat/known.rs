@@ -37,6 +37,11 @@ known_differences! {
         "as many as `--max-txn-ops`",
         "49",
         "bounds the stack of the decoder";
+    KEYS_ONLY_LEASE:
+        "The lease in a range with `keys_only`",
+        "0 since etcd 3.7, unless the range is sorted by value",
+        "the key's lease, as in earlier versions of etcd",
+        "0 would mean that the key never expires";
     REPEATED_LOCK:
         "Lock or Campaign with a lease that has its key already",
         "writes the key only to change its value, after the revision in the header",

@@ -6,7 +6,7 @@ use raftery_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest,
 };
 
-use super::{delete, everything, grant, put, range};
+use super::{delete, everything, grant, known, put, range};
 
 /// Larger than a request may be, but smaller than a message may be.
 const TOO_LARGE_BYTES: usize = 1_700_000;
@@ -28,6 +28,29 @@ pub(super) async fn reads_writes_and_compactions_are_answered_as_by_etcd() -> Ou
     }
     range_streams(&mut both, current).await;
     compactions(&mut both, current).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_of_keys_only_has_their_leases() -> Outcome {
+    let mut both = SideBySide::start(1).await?;
+    both.same(grant(LEASE, 1000)).await;
+    for value in ["1", "2"] {
+        both.same(PutRequest {
+            lease: LEASE,
+            ..put("a", value)
+        })
+        .await;
+    }
+    for revision in [0, 2] {
+        let request = RangeRequest {
+            keys_only: true,
+            revision,
+            ..range("a", "")
+        };
+        both.differ(known::KEYS_ONLY_LEASE, request, ["lease: 0", "lease: 7"])
+            .await;
+    }
     Ok(())
 }
 

@@ -64,6 +64,8 @@ async fn a_stream_that_requires_a_leader_waits_for_the_election() -> Outcome {
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.override_default("election-timeout", "8000", "the wait must outlast the test");
+        // The election itself need not take that long.
+        node.set("adaptive-timers", "true");
     }
     cluster.start().await?;
     let (leader, _) = cluster.leader(LEADERLESS_TIMEOUT).await?;

@@ -11,8 +11,9 @@ use anyhow::Result;
 use raftery_e2e::environment::{is_soak, seed};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::side_by_side::{Answers, SideBySide, System, WatchStream};
-use raftery_proto::etcdserverpb::ResponseHeader;
+use raftery_proto::etcdserverpb::response_op::Response;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use raftery_proto::etcdserverpb::{RangeResponse, ResponseHeader, TxnResponse};
 use tonic::Status;
 
 use generator::{Generator, Step};
@@ -71,18 +72,44 @@ pub(super) async fn random_requests_are_answered_as_by_etcd() -> Outcome {
 async fn send(both: &mut SideBySide, step: &Step) -> Option<ResponseHeader> {
     macro_rules! send {
         ($request:expr) => {{ both.same($request.clone()).await.etcd.ok()?.header }};
+        ($request:expr, $normalise:expr) => {{
+            let ask = async |system: &System| {
+                let mut answer = system.call($request.clone()).await?;
+                $normalise(&mut answer);
+                Ok(answer)
+            };
+            let answers = both.compare(&format!("{:?}", $request), ask).await;
+            answers.etcd.ok()?.header
+        }};
     }
     match step {
-        Step::Range(request) => send!(request),
+        Step::Range(request) => send!(request, hide_leases_of_keys),
         Step::Put(request) => send!(request),
         Step::Delete(request) => send!(request),
-        Step::Txn(request) => send!(request),
+        Step::Txn(request) => send!(request, hide_leases_in_txn),
         Step::Compact(request) => send!(request),
         Step::Hash(request) => send!(request),
         Step::Grant(request) => send!(request),
         Step::Revoke(request) => send!(request),
         Step::TimeToLive(request) => send!(request),
         Step::Leases(request) => send!(request),
+    }
+}
+
+/// See [`super::known::KEYS_ONLY_LEASE`]. No stored value is empty, so only a range with `keys_only` changes.
+fn hide_leases_of_keys(answer: &mut RangeResponse) {
+    for pair in answer.kvs.iter_mut().filter(|it| it.value.is_empty()) {
+        pair.lease = 0;
+    }
+}
+
+fn hide_leases_in_txn(answer: &mut TxnResponse) {
+    for response in answer.responses.iter_mut().flat_map(|it| &mut it.response) {
+        match response {
+            Response::ResponseRange(range) => hide_leases_of_keys(range),
+            Response::ResponseTxn(nested) => hide_leases_in_txn(nested),
+            Response::ResponsePut(_) | Response::ResponseDeleteRange(_) => {}
+        }
     }
 }
 

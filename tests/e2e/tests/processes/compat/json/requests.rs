@@ -74,6 +74,9 @@ kv/txn {"success":[{"request_put":{},"requestRange":{}}]}
 cluster/member/remove {"ID":-1}
 cluster/member/add {"peerURLs":[1]}"#;
 
+/// etcd allows all web pages by default.
+const ETCDS_CORS: (&str, &str) = ("cors", "*");
+
 const HEADS: [&str; 12] = [
     "POST /v3beta/kv/range HTTP/1.1",
     "POST /v3/kv/range?key=Yg== HTTP/1.1\nContent-Type: text/plain\nOrigin: https://example.com",
@@ -102,7 +105,7 @@ async fn same_post(both: &mut SideBySide, route: &str, body: &[u8]) -> Answer {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_and_broken_requests_are_answered_as_by_etcd() -> Outcome {
-    let mut both = SideBySide::start(1).await?;
+    let mut both = SideBySide::start_with(1, &[ETCDS_CORS]).await?;
     for (route, body) in BODIES.lines().filter_map(|line| line.split_once(' ')) {
         same_post(&mut both, route, body.as_bytes()).await;
     }
@@ -147,7 +150,7 @@ async fn unusual_and_broken_requests_are_answered_as_by_etcd() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_are_understood_as_by_etcd() -> Outcome {
-    let mut both = SideBySide::start_with(1, &[("bcrypt-cost", "4")]).await?;
+    let mut both = SideBySide::start_with(1, &[("bcrypt-cost", "4"), ETCDS_CORS]).await?;
     wait_for_users(&both.raftery.cluster).await?;
     for (route, body) in [
         ("authenticate", r#"{"name":"app","password":"\"é\""}"#),

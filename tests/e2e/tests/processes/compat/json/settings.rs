@@ -24,7 +24,6 @@ async fn origins_and_hosts_are_checked_as_by_etcd() -> Outcome {
                 200,
                 Some("https://b.example:8443"),
             ),
-            ("Origin: https://b.example", 200, None),
             ("Host: etcd", 200, None),
             ("Host: [::1]:2379", 200, None),
             ("Host: etcd.example:2379", 421, None),
@@ -42,6 +41,9 @@ async fn origins_and_hosts_are_checked_as_by_etcd() -> Outcome {
                 .map(String::as_str);
             assert_eq!((answer.status, allowed), (status, origin), "{head}");
         }
+        // etcd executes the request, and only hides the response.
+        let head = format!("{line} HTTP/1.1\nOrigin: https://b.example");
+        assert_eq!(ask(&both.raftery, &head, PUT.as_bytes()).await?.status, 403);
     }
     Ok(())
 }

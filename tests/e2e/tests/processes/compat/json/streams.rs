@@ -33,6 +33,33 @@ async fn each_message_is_one_chunk_as_in_etcd() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_unary_answer_is_one_chunk_if_memory_allows() -> Outcome {
+    let mut cluster = Cluster::new(1)?;
+    cluster.set("pool-memory-bytes", &(16 << 20).to_string());
+    cluster.start().await?;
+    let url = cluster.nodes[0].client_url();
+    for (bytes, is_whole) in [(7_500, true), (100_000, true), (1_500_000, false)] {
+        put(&url, bytes).await?;
+        for (route, request) in [
+            ("kv/range", r#"{"key":"YQ=="}"#),
+            (
+                "kv/txn",
+                r#"{"success":[{"request_range":{"key":"YQ=="}}]}"#,
+            ),
+        ] {
+            let mut answer = Exchange::post(&url, route, request).await?;
+            let mut chunks = Vec::new();
+            while let chunk @ [_, ..] = &answer.chunk().await?[..] {
+                chunks.push(chunk.to_vec());
+            }
+            serde_json::from_slice::<Value>(&chunks.concat())?;
+            assert_eq!(chunks.len() == 1, is_whole, "{route} of {bytes} bytes");
+        }
+    }
+    Ok(())
+}
+
 async fn watches(system: &System) -> Result<Vec<Value>> {
     let url = &url(system);
     let mut watch = Exchange::post(url, "watch", WATCH).await?;
