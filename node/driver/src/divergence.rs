@@ -30,7 +30,7 @@ pub struct Stamp {
 /// The proof that a member has committed other entries than its leader, or than it had before a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Divergence {
-    /// The leader, or this member itself.
+    /// The leader, a voter of the other history, or this member itself.
     pub leader: MemberId,
     /// The last entry that this member had committed.
     pub own: LogId,

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftery_raft::{LogId, LogIndex, MemberId, TERM_INCREASE_MAX, Term};
+use raftery_raft::{LogId, LogIndex, MemberId, Membership, TERM_INCREASE_MAX, Term};
 
 use crate::divergence::Stamp;
 
@@ -30,6 +30,24 @@ pub struct LogReport {
     pub is_quarantined: bool,
     /// Whether it has no sign of a restore, and knows of no membership change that is under way.
     pub is_settled: bool,
+    /// Whether its committed entries contradict those in the question.
+    pub contradicts: bool,
+}
+
+/// Takes the reports of members with another history, and returns one of them if that history has prevailed: it has a
+/// leader that is not behind `own_term`, or so many of this member's voters that the others can elect nobody.
+pub(crate) fn winner_among(
+    foreign: &BTreeMap<MemberId, LogReport>,
+    own_term: Term,
+    membership: &Membership,
+) -> Option<MemberId> {
+    // A member that knows of its own restore may still give way.
+    let is_lost = |id| foreign.get(&id).is_some_and(|it| it.is_settled);
+    let is_outvoted = !membership.has_quorum(|id| !is_lost(id));
+    let mut winners = foreign
+        .iter()
+        .filter(|(id, it)| (it.is_leader && it.term >= own_term) || (is_outvoted && is_lost(**id)));
+    winners.next().map(|(id, _)| *id)
 }
 
 /// The reports of one round, including that of the member that asked.

@@ -45,6 +45,8 @@ pub struct Question {
     pub members: BTreeSet<MemberId>,
     /// Each of them leaves this term and all earlier ones before it reports.
     pub ended: Term,
+    /// This member's last committed entry, while it has no leader. Only a peer's own marks may show that it differs.
+    pub committed: Option<Stamp>,
 }
 
 /// A committed entry that the cluster lacks.

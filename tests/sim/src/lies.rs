@@ -128,7 +128,7 @@ enum ProcessEvent {
     CheckRollbackNoticed,
     /// A peer has proven to the member that it had held this history.
     Proven(History),
-    Ask(protocol::Round),
+    Ask(Box<protocol::Round>),
     Link(LinkEvent),
 }
 

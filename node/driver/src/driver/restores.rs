@@ -22,7 +22,7 @@ use crate::input::Response;
 use crate::inquiry::{Inquiry, wait_for_peers};
 use crate::known_commits::KnownCommits;
 use crate::readmission::{Decision, Readmission, floor_of_copy};
-use crate::survey::{LogReport, Survey};
+use crate::survey::{LogReport, Survey, winner_among};
 use crate::volume_status::{MissingWrites, OwnStatement, Question, VolumeStatus};
 
 /// The most members that are asked because they have brought a proof.
@@ -152,7 +152,10 @@ impl<C: Clients> Driver<C> {
         self.restores.strangers.remove(&peer);
         match held {
             // Its quarantine reports the entries that only it has, as will that of a peer with another history.
-            None => self.restores.commits.forget(peer),
+            None => {
+                self.restores.commits.forget(peer);
+                self.restores.on_disconnected(peer);
+            }
             Some(stamp) => _ = self.restores.commits.insert(peer, stamp),
         }
     }
@@ -213,44 +216,46 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Answers a peer's [`Question`].
-    pub fn report_log(&mut self, now: Instant, ended: Term) -> LogReport {
-        self.raft.end_terms(now, ended);
+    pub fn report_log(&mut self, now: Instant, question: &Question) -> LogReport {
+        self.raft.end_terms(now, question.ended);
+        let committed = self.highest_known_commit();
         let is_quarantined = self.trust.divergence.is_some();
         let is_restored = self.restores.is_copy() || self.raft.is_rolled_back();
         LogReport {
             term: self.raft.term(),
             last: self.raft.last_written(),
-            committed: self.highest_known_commit(),
+            committed,
             membership: self.raft.membership().index,
             voters: self.raft.possible_voters(),
             is_leader: self.raft.last_id_if_leader().is_some(),
             uses_lease_reads: self.raft.uses_lease_reads(),
             is_quarantined,
             is_settled: !is_quarantined && !is_restored && !self.raft.is_changing_members(),
+            contradicts: (question.committed)
+                .is_some_and(|it| self.work.marks.contradicts(&self.raft, &it)),
         }
     }
 
     /// Called with the peers' answers to [`VolumeStatus::question`]. The host must have asked for them after the previous
     /// call.
     pub fn on_log_reports(&mut self, now: Instant, mut reports: BTreeMap<MemberId, LogReport>) {
-        let own = self.report_log(now, Term(0));
+        let own = self.report_log(now, &Question::default());
         if own.is_quarantined {
             return;
         }
-        let marks = &self.work.marks;
+        let (marks, membership) = (&self.work.marks, self.raft.membership());
+        reports.retain(|id, _| !membership.removed.contains(id));
         let is_foreign = |_: &_, it: &mut LogReport| {
-            !it.is_quarantined && marks.contradicts(&self.raft, &it.committed)
+            !it.is_quarantined && (it.contradicts || marks.contradicts(&self.raft, &it.committed))
         };
-        let foreign = Vec::from_iter(reports.extract_if(.., is_foreign));
+        let foreign = BTreeMap::from_iter(reports.extract_if(.., is_foreign));
         // Between two histories, a leader quarantines one side, or a person decides.
         let is_disputed = !foreign.is_empty();
-        let is_outvoted =
-            !(self.raft.membership()).has_quorum(|id| foreign.iter().all(|it| it.0 != id));
-        let mut leaders =
-            (foreign.iter()).filter(|(_, it)| it.is_leader && (is_outvoted || it.term >= own.term));
-        if let Some((leader, report)) = leaders.next().filter(|_| self.is_blocked(now)) {
-            // That leader has forgotten this member, or its heartbeats would have had the same effect.
-            return self.quarantine_beside(now, *leader, report.committed);
+        if let Some(winner) = winner_among(&foreign, own.term, membership)
+            && self.is_blocked(now)
+        {
+            // That history has forgotten this member, or a leader's heartbeats would have had the same effect.
+            return self.quarantine_beside(now, winner, foreign[&winner].committed);
         }
         let survey = Survey::new(
             (self.work.me, own),
@@ -365,7 +370,8 @@ impl<C: Clients> Driver<C> {
             .filter(|(_, stamp)| is_blocked && stamp.at > self.raft.last_id());
         let is_restored = self.work.is_rolled_back || self.restores.is_copy();
         let is_left_out = is_blocked && !self.restores.strangers.is_empty();
-        let question = (is_restored || is_left_out || lacked.is_some()).then(|| self.question());
+        let question =
+            (is_restored || is_left_out || lacked.is_some()).then(|| self.question(is_blocked));
         let restores = &mut self.restores;
         restores.survey.take_if(|_| question.is_none());
         let blocked = (restores.survey.as_ref()).filter(|it| is_blocked && it.has_quorum());
@@ -399,14 +405,17 @@ impl<C: Clients> Driver<C> {
         }
     }
 
-    fn question(&self) -> Question {
+    fn question(&self, is_blocked: bool) -> Question {
         let restores = &self.restores;
         let mut members = BTreeSet::from_iter(self.raft.membership().members());
         members.extend(&restores.witnesses);
         members.extend(restores.survey.iter().flat_map(Survey::needed));
         members.remove(&self.work.me);
-        let ended = restores.ended;
-        Question { members, ended }
+        Question {
+            members,
+            ended: restores.ended,
+            committed: is_blocked.then(|| self.work.marks.committed()),
+        }
     }
 
     fn highest_known_commit(&mut self) -> Stamp {

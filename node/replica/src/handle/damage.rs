@@ -172,7 +172,7 @@ impl Handle {
         let running = self.running().map_err(|error| to_status(&error))?;
         if request.wants_log {
             return Ok(proto::CheckStoreResponse {
-                log: report_log(running, raftery_raft::Term(request.ended_term)).await,
+                log: report_log(running, request).await,
                 ..proto::CheckStoreResponse::default()
             });
         }

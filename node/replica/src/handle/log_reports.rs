@@ -62,7 +62,7 @@ async fn ask_all(
     }
     let asked = question.members.iter().map(async |id| {
         let url = (urls.get(&id.0).cloned()).or_else(|| running.peer_streams.witness.url(*id))?;
-        Some((*id, ask(running, *id, &url, question.ended).await?))
+        Some((*id, ask(running, *id, &url, question).await?))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
@@ -71,7 +71,7 @@ async fn ask(
     running: &RunningMember,
     id: MemberId,
     url: &str,
-    ended: Term,
+    question: &Question,
 ) -> Option<(LogReport, Urls)> {
     let request = proto::CheckStoreRequest {
         cluster_id: running.me.cluster_id,
@@ -79,7 +79,8 @@ async fn ask(
         from: running.me.id.0,
         to: id.0,
         wants_log: true,
-        ended_term: ended.0,
+        ended_term: question.ended.0,
+        committed: question.committed.map(encode_stamp),
         ..Default::default()
     };
     let mut client = running.connector.client(url).ok()?;
@@ -95,14 +96,26 @@ async fn ask(
         uses_lease_reads: log.uses_lease_reads,
         is_quarantined: log.is_quarantined,
         is_settled: log.is_settled,
+        contradicts: log.contradicts,
     };
     Some((report, log.peer_urls.into_iter().collect()))
 }
 
 /// Returns this member's report, or `None` if its driver has ended.
-pub(super) async fn report_log(running: &RunningMember, ended: Term) -> Option<proto::LogReport> {
+pub(super) async fn report_log(
+    running: &RunningMember,
+    request: proto::CheckStoreRequest,
+) -> Option<proto::LogReport> {
+    let question = Question {
+        ended: Term(request.ended_term),
+        committed: request.committed.and_then(decode_stamp),
+        ..Question::default()
+    };
     let (reply, answer) = oneshot::channel();
-    let _ = running.driver.inputs.send(Input::ReportLog(ended, reply));
+    let _ = running
+        .driver
+        .inputs
+        .send(Input::ReportLog(Box::new(question), reply));
     let report = answer.await.ok()?;
     Some(proto::LogReport {
         term: report.term.0,
@@ -114,6 +127,7 @@ pub(super) async fn report_log(running: &RunningMember, ended: Term) -> Option<p
         uses_lease_reads: report.uses_lease_reads,
         is_quarantined: report.is_quarantined,
         is_settled: report.is_settled,
+        contradicts: report.contradicts,
         peer_urls: own_urls(running).into_iter().collect(),
     })
 }

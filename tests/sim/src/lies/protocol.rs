@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use raftery_driver::{Input, LogReport, Question, Stamp, VolumeStatus};
-use raftery_raft::{DiskRollback, MemberId, Term};
+use raftery_raft::{DiskRollback, MemberId};
 
 use super::member::{Call, Process};
 use super::{Checked, Cluster, Occurrence, ProcessEvent, id, number};
@@ -13,7 +13,7 @@ use crate::handshake::{Held, Welcome};
 /// The peers that will still be asked, and the reports of the others.
 pub(super) struct Round {
     waiting: Vec<usize>,
-    ended: Term,
+    question: Question,
     reports: BTreeMap<MemberId, LogReport>,
 }
 
@@ -133,24 +133,24 @@ impl Cluster<'_> {
         let Some(question) = question else {
             return;
         };
-        let mut waiting = Vec::from_iter(question.members.into_iter().map(number));
+        let mut waiting = Vec::from_iter(question.members.iter().copied().map(number));
         self.rng.shuffle(&mut waiting);
-        let round = Round {
+        let round = Box::new(Round {
             waiting,
-            ended: question.ended,
+            question,
             reports: BTreeMap::new(),
-        };
+        });
         self.schedule(at, (1_000, 200_000), ProcessEvent::Ask(round));
     }
 
     /// Each peer reports at another moment, and the reports take time to arrive.
-    pub(super) fn continue_round(&mut self, at: usize, mut round: Round) -> Checked {
+    pub(super) fn continue_round(&mut self, at: usize, mut round: Box<Round>) -> Checked {
         if let Some(peer) = round.waiting.pop() {
             if !self.is_cut(at, peer) && self.members[peer].live().is_some() {
                 let driver = &mut self.members[peer].process().node.driver;
                 round
                     .reports
-                    .insert(id(peer), driver.report_log(self.now, round.ended));
+                    .insert(id(peer), driver.report_log(self.now, &round.question));
                 self.end_turn(peer)?;
             }
             let pause = self.usually((100, 2_000), (20_000, 400_000));

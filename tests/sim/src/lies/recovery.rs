@@ -114,8 +114,21 @@ impl Cluster<'_> {
             || (self.participants().into_iter()).any(|(at, history, _)| {
                 self.waits_in_vain(at) || !self.all_run(self.histories.membership(history))
             })
-            || self.newest_membership().voters.is_empty();
-        !is_excused || self.can_elect(false) || self.can_elect(true)
+            || self.is_newest_on_learner();
+        // After a fork, the statements that peers return may stem from either history.
+        let has_forked = self.promises.has_forked;
+        !(is_excused || has_forked)
+            || self.can_elect(false)
+            || (!has_forked && self.can_elect(true))
+    }
+
+    /// Returns true if no member that takes itself for a voter has the newest committed entry.
+    fn is_newest_on_learner(&self) -> bool {
+        let newest = self.participants().into_iter().map(|(at, history, _)| {
+            let is_voter = self.histories.membership(history).is_voter(id(at));
+            (self.histories.end(history), is_voter)
+        });
+        newest.max().is_none_or(|(_, is_voter)| !is_voter)
     }
 
     /// Returns true if a member names a loss that needs a forced recovery.
@@ -216,9 +229,8 @@ impl Cluster<'_> {
                 let log = voter.node.driver.raft();
                 let agrees = other == history
                     || (log.term_at(end.index) == Some(end.term) && !voter.has_rival_of(candidate));
-                // Without a proof of its restore, a copy takes no stranger's word.
-                let heeds = voter.has_lost_vote
-                    || (voter.question()).is_none_or(|it| it.members.contains(&id(*at)))
+                // A restored member takes no word of a stranger that has brought no proof.
+                let heeds = (voter.question()).is_none_or(|it| it.members.contains(&id(*at)))
                     || std::ptr::eq(*voter, *candidate);
                 let awaits_longer_log = voter.question().is_some()
                     && (voters.iter()).any(|(_, _, it)| it.node.driver.raft().last_id() > last);

@@ -8,7 +8,10 @@ use raftery_raft::{
 use raftery_state::{ImportSource, ImportStep, LogRetention};
 
 use super::*;
-use crate::{DriverConfig, DriverParts, Facts, Input, Outgoing, OwnStatement, Response, Waiter};
+use crate::{
+    DriverConfig, DriverParts, Facts, Input, LogReport, Outgoing, OwnStatement, Question, Response,
+    Waiter,
+};
 
 #[derive(Debug)]
 struct Nobody;
@@ -194,8 +197,12 @@ fn a_missing_entry_is_reported_and_stored() {
     grants(&mut driver, 0, Input::PeerHolds(holder, Some(stamp(9))));
     for (reporters, is_reported) in [(0, false), (1, true)] {
         let now = Instant(Duration::from_secs(6));
-        let reports =
-            (3..3 + reporters).map(|id| (MemberId(id), start(id).report_log(now, Term(0))));
+        let reports = (3..3 + reporters).map(|id| {
+            (
+                MemberId(id),
+                start(id).report_log(now, &Question::default()),
+            )
+        });
         driver.on_log_reports(now, reports.collect());
         grants(&mut driver, 6, Input::Tick);
         let status = driver.volume_status();
@@ -206,6 +213,46 @@ fn a_missing_entry_is_reported_and_stored() {
     let evidence = driver.volume_status().evidence.clone();
     grants(&mut restarted, 0, Input::StoredEvidence(evidence));
     assert!(!grants(&mut restarted, 3, asks(8)));
+}
+
+#[test]
+fn a_round_says_nothing_about_a_later_commit() {
+    let (mut driver, now) = (start(1), Instant(Duration::from_secs(6)));
+    let report = start(3).report_log(now, &Question::default());
+    grants(
+        &mut driver,
+        0,
+        Input::PeerHolds(MemberId(2), Some(stamp(9))),
+    );
+    driver.on_log_reports(now, [(MemberId(3), report)].into());
+    grants(&mut driver, 6, Input::Tick);
+    assert_eq!(driver.volume_status().missing, None);
+}
+
+#[test]
+fn a_forgotten_member_quarantines_itself_if_the_other_history_has_prevailed() {
+    let now = Instant(Duration::from_secs(6));
+    for (foreign, is_leader, term, is_settled, is_quarantined) in [
+        (2..3, false, 9, true, false),
+        (2..3, true, 1, true, false),
+        (2..3, true, 9, true, true),
+        (2..4, false, 1, false, false),
+        (2..4, false, 1, true, true),
+    ] {
+        let mut driver = start(1);
+        grants(&mut driver, 0, Input::Tick);
+        let report = |id| LogReport {
+            term: Term(term),
+            is_leader,
+            is_settled,
+            contradicts: true,
+            ..start(id).report_log(now, &Question::default())
+        };
+        let reports = foreign.clone().map(|id| (MemberId(id), report(id)));
+        driver.on_log_reports(now, reports.collect());
+        let case = format!("{foreign:?} {is_leader} {term} {is_settled}");
+        assert_eq!(driver.divergence().is_some(), is_quarantined, "{case}");
+    }
 }
 
 #[test]
@@ -238,7 +285,7 @@ fn a_copy_has_no_timeout_and_no_peer_vouches_for_it() {
     }
     driver.on_log_reports(
         now,
-        [(MemberId(3), start(3).report_log(now, Term(0)))].into(),
+        [(MemberId(3), start(3).report_log(now, &Question::default()))].into(),
     );
     assert!(!grants(&mut driver, 600, asks(9)));
     let status = driver.volume_status();

@@ -112,8 +112,8 @@ impl DriverTask {
                 let _ = reply.send(self.driver.successors());
                 return None;
             }
-            Input::ReportLog(ended, reply) => {
-                let _ = reply.send(self.driver.report_log(clock::now(), ended));
+            Input::ReportLog(question, reply) => {
+                let _ = reply.send(self.driver.report_log(clock::now(), &question));
                 return None;
             }
             Input::LogReports(reports, reply) => {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use raftery_driver::LogReport;
-use raftery_raft::{ConfChange, LogIndex, MemberId, Status, Term, TransferError};
+use raftery_driver::{LogReport, Question};
+use raftery_raft::{ConfChange, LogIndex, MemberId, Status, TransferError};
 use raftery_state::StateError;
 use raftery_wal::{WalError, WalEvent};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -48,7 +48,7 @@ pub(crate) enum Input {
     /// Reply with the other voters, the best successor first.
     Successors(oneshot::Sender<Vec<MemberId>>),
     /// Leave this term and all earlier ones, and reply with this member's report for a restored peer.
-    ReportLog(Term, oneshot::Sender<LogReport>),
+    ReportLog(Box<Question>, oneshot::Sender<LogReport>),
     /// The reports of this member's peers. Reply once they are handled.
     LogReports(BTreeMap<MemberId, LogReport>, oneshot::Sender<()>),
     /// Change the membership.
