@@ -214,7 +214,7 @@ mod tests {
             };
             let command = row(&period, listed.as_bytes(), &Sightings::default()).command;
             let expected =
-                format!("raftery rewind {argument} --revision 7 --endpoint  --deleted-until 9");
+                format!("raftery rewind {argument} --revision 7 --endpoint '' --deleted-until 9");
             assert_eq!(command, Some(expected));
         }
     }

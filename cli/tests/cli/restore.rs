@@ -126,7 +126,11 @@ async fn without_consent_the_trial_is_withdrawn() -> Result<()> {
     ] {
         let (output, values) = restore(options, phases).await?;
         assert_eq!(output.status.code(), Some(code), "{output:?}");
-        assert_eq!(values, ["aa,dry-run", "aa,cancel"]);
+        let trial = match options {
+            "--discard" => "aa,discard,dry-run",
+            _ => "aa,dry-run",
+        };
+        assert_eq!(values, [trial, "aa,cancel"]);
     }
     Ok(())
 }

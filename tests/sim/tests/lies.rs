@@ -4,6 +4,8 @@
 use raftery_sim::lies::{Story, Tally, run, tell};
 
 const SEEDS: u64 = 300;
+/// The rarest outcome occurs in one run of some hundreds.
+const SEEDS_MAX: u64 = 1_000;
 const SEEDS_FOR_A_STORY: u64 = 8;
 
 fn run_seed(seed: u64) -> Tally {
@@ -13,7 +15,10 @@ fn run_seed(seed: u64) -> Tally {
 #[test]
 fn restored_volumes_violate_no_property_and_every_outcome_occurs() {
     let mut sum = Tally::default();
-    for seed in 1..=SEEDS {
+    for seed in 1..=SEEDS_MAX {
+        if seed > SEEDS && sum.missing().is_empty() {
+            break;
+        }
         sum.add(&run_seed(seed));
     }
     println!("{sum}");

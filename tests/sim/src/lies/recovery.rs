@@ -111,8 +111,11 @@ impl Cluster<'_> {
         }
         let is_excused = self.is_loss_reported()
             || self.have_two_histories()
-            || (self.participants().into_iter()).any(|(at, history, _)| {
-                self.waits_in_vain(at) || !self.all_run(self.histories.membership(history))
+            || (self.participants().into_iter()).any(|(at, history, process)| {
+                let own = self.histories.membership(history);
+                // A copy from before its first entry knows nobody to ask.
+                let is_blank_copy = own.voters.is_empty() && process.question().is_some();
+                self.waits_in_vain(at) || !self.all_run(own) || is_blank_copy
             })
             || self.is_newest_on_learner();
         // After a fork, the statements that peers return may stem from either history.
@@ -199,7 +202,14 @@ impl Cluster<'_> {
             && self.participants().iter().all(|(at, own, _)| {
                 !self.histories.membership(history).contains(id(*at))
                     || self.histories.contains(*own, history)
+                    || (self.is_loss_reported() && self.shuns_leader(*own))
             })
+    }
+
+    /// Returns true if this history has removed the leader, whose messages therefore do not count in it.
+    fn shuns_leader(&self, history: History) -> bool {
+        let removed = &self.histories.membership(history).removed;
+        self.leader().is_some_and(|at| removed.contains(&id(at)))
     }
 
     fn all_vote(&self) -> bool {
