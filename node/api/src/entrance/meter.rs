@@ -124,7 +124,10 @@ impl MethodMetrics {
             requests: metrics.labelled(
                 "etcd_server_client_requests",
                 "Number of calls that have begun, by their type",
-                &[("type", if kind == "unary" { kind } else { "stream" })],
+                &[
+                    ("client_api_version", "unknown"),
+                    ("type", if kind == "unary" { kind } else { "stream" }),
+                ],
             ),
             received: metrics.labelled(
                 "grpc_server_msg_received",

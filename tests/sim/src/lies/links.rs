@@ -259,8 +259,10 @@ impl Cluster<'_> {
             self.answer_ping(at, to)?;
             let (held, peer) = (self.held_by(to), self.members[to].process());
             // A higher statement replaces the earlier one.
-            if peer.node.driver.held().at.index >= self.histories.end(link.seen).index {
-                let process = peer.number;
+            let (signed, process) = (peer.node.driver.held().at.index, peer.number);
+            if signed >= self.histories.end(link.seen).index {
+                // The statement is that of the peer's last turn.
+                let held = self.histories.up_to(held, signed);
                 let link = self.link(at, to);
                 (link.seen, link.seen_in) = (held, process);
             }

@@ -57,7 +57,10 @@ impl Cluster<'_> {
         let is_witness = volume.was_restored && !histories.contains(volume.committed, theirs.seen);
         let newer =
             histories.last_acknowledged(histories.common(theirs.committed, volume.replaced));
-        if !histories.contains(volume.committed, newer) && !self.is_cut(at, peer) {
+        // A member without peers takes no stranger's word, so it needs the statement.
+        let can_convince =
+            is_witness || histories.membership(volume.committed).members().count() != 1;
+        if can_convince && !histories.contains(volume.committed, newer) && !self.is_cut(at, peer) {
             let process = self.members[at].process();
             if !process.links[peer].is_wanted {
                 self.tally.count(Occurrence::ReachedByUnknown);

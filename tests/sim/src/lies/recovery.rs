@@ -106,7 +106,13 @@ impl Cluster<'_> {
         if self.promises.must_stay_whole {
             return true;
         }
-        if !self.promises.can_compare() || self.awaits_person() {
+        let is_nowhere = |history: &History| {
+            (self.members.iter()).all(|it| !self.histories.contains(it.volume.committed, *history))
+        };
+        // The member that has proven such a loss may have been quarantined since.
+        let is_blocked_by_loss =
+            self.promises.has_quarantined && self.promises.replaced.iter().any(is_nowhere);
+        if !self.promises.can_compare() || self.awaits_person() || is_blocked_by_loss {
             return false;
         }
         let is_excused = self.is_loss_reported()

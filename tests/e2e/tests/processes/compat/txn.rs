@@ -265,6 +265,12 @@ async fn limits(both: &mut SideBySide) {
     let expected = ["succeeded: true", "too many operations in txn request"];
     both.differ(known::NESTED_OPERATIONS, nested, expected)
         .await;
+}
+
+/// The tests' client cannot parse such deep JSON, so this runs only with gRPC.
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_of_too_many_levels_name_the_limit() -> Outcome {
+    let mut both = SideBySide::start(1).await?;
     // The long key makes a request that takes several frames.
     for key in ["missing".to_owned(), "missing".repeat(20_000)] {
         let deep = |levels| {
@@ -284,4 +290,5 @@ async fn limits(both: &mut SideBySide) {
                 .await;
         }
     }
+    Ok(())
 }

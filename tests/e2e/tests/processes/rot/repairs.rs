@@ -293,7 +293,7 @@ async fn only_the_log_and_root_learn_the_key_of_a_value_that_no_member_has() -> 
     assert!(!format!("{:#}", error.context("it was served")?).contains("marked"));
     serves_value(node, 1).await?;
     for node in &cluster.nodes {
-        wait_for_line(node, "lost_key=\"marked0\"").await?;
+        wait_for_line(node, r#""lost_key":"marked0""#).await?;
         wait_for_metric(node, LOST, 1).await?;
         assert_eq!(node.log().matches("marked").count(), 1, "{}", node.log());
     }

@@ -39,7 +39,7 @@ async fn fill_delete_and_overwrite(limited: &mut LimitedCluster, key_bytes: usiz
     let lease = clients[0].lease_grant(3_600, None).await?.id();
     write(&clients[0], 0, overwrite).await?;
     let short = |number| TxnOp::put(name("/short/", number, key_bytes), "", None);
-    let keys = write_until_full(&clients, short).await?;
+    let keys = write_until_full(&clients, short, &[KEYS_FULL]).await?;
     limited.finish_step(&format!("{keys} keys fit"))?;
 
     let seven = |number: usize| {
@@ -56,9 +56,10 @@ async fn fill_delete_and_overwrite(limited: &mut LimitedCluster, key_bytes: usiz
     limited.finish_step("seven of each eight keys are deleted")?;
 
     let long = |number| TxnOp::put(name("/long/", number, 3 * key_bytes), "", None);
-    let longer = write_until_full(&clients, long).await?;
+    let longer = write_until_full(&clients, long, &[KEYS_FULL]).await?;
     limited.finish_step(&format!("{longer} longer keys fit"))?;
-    let overwrites = write_until_full(&clients, overwrite).await?;
+    // The keys have all their memory by now, so either limit may come first.
+    let overwrites = write_until_full(&clients, overwrite, &[KEYS_FULL, PROCESS_FULL]).await?;
     limited.finish_step(&format!("{overwrites} overwrites fit"))?;
 
     renew(&mut clients[1], lease).await?;
@@ -160,15 +161,20 @@ async fn write(client: &Client, first: usize, op: impl Fn(usize) -> TxnOp) -> Re
     timeout(TIMEOUT, attempts).await?
 }
 
-/// Writes through all members in turn until the stored state has all the memory that it may have. Returns the number
-/// of writes.
-async fn write_until_full(clients: &[Client], op: impl Fn(usize) -> TxnOp) -> Result<usize> {
+/// Writes through all members in turn until one of the `refusals` comes. Returns the number of writes.
+async fn write_until_full(
+    clients: &[Client],
+    op: impl Fn(usize) -> TxnOp,
+    refusals: &[&str],
+) -> Result<usize> {
     for (first, client) in (0..1 << 24)
         .step_by(BATCH_WRITES)
         .zip(clients.iter().cycle())
     {
         match write(client, first, &op).await {
-            Err(error) if error.to_string().contains(KEYS_FULL) => return Ok(first),
+            Err(error) if refusals.iter().any(|it| error.to_string().contains(it)) => {
+                return Ok(first);
+            }
             outcome => outcome.with_context(|| format!("after {first} writes"))?,
         }
     }

@@ -146,6 +146,8 @@ async fn a_proven_loss_lasts_until_a_forced_recovery() -> Outcome {
     set_owner(&cluster.nodes[leader], "alice", 5).await?;
     check_owner(&cluster.nodes[holder], "alice").await?;
     wait_until_pinged(&cluster, holder, witness).await?;
+    // Otherwise it could take over from the leader, and pass the writes on.
+    cluster.nodes[holder].freeze()?;
     for at in [leader, holder] {
         kill_and_restore(&mut cluster.nodes[at], Restore::InPlace)?;
     }
