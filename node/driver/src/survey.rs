@@ -35,18 +35,19 @@ pub struct LogReport {
 }
 
 /// Takes the reports of members with another history, and returns one of them if that history has prevailed: it has a
-/// leader that is not behind `own_term`, or so many of this member's voters that the others can elect nobody.
+/// leader that is not behind `own_term`, or a voter without which the `allies` have no quorum.
 pub(crate) fn winner_among(
     foreign: &BTreeMap<MemberId, LogReport>,
     own_term: Term,
     membership: &Membership,
+    allies: impl Fn(MemberId) -> bool,
 ) -> Option<MemberId> {
-    // A member that knows of its own restore may still give way.
-    let is_lost = |id| foreign.get(&id).is_some_and(|it| it.is_settled);
-    let is_outvoted = !membership.has_quorum(|id| !is_lost(id));
-    let mut winners = foreign
-        .iter()
-        .filter(|(id, it)| (it.is_leader && it.term >= own_term) || (is_outvoted && is_lost(**id)));
+    let lacks_quorum = !membership.has_quorum(allies);
+    let mut winners = foreign.iter().filter(|(id, it)| {
+        // A member that knows of its own restore may still give way.
+        let is_missed = lacks_quorum && it.is_settled && membership.is_voter(**id);
+        is_missed || (it.is_leader && it.term >= own_term)
+    });
     winners.next().map(|(id, _)| *id)
 }
 

@@ -251,7 +251,9 @@ impl<C: Clients> Driver<C> {
         let foreign = BTreeMap::from_iter(reports.extract_if(.., is_foreign));
         // Between two histories, a leader quarantines one side, or a person decides.
         let is_disputed = !foreign.is_empty();
-        if let Some(winner) = winner_among(&foreign, own.term, membership)
+        let allies =
+            |id| id == self.work.me || reports.get(&id).is_some_and(|it| !it.is_quarantined);
+        if let Some(winner) = winner_among(&foreign, own.term, membership, allies)
             && self.is_blocked(now)
         {
             // That history has forgotten this member, or a leader's heartbeats would have had the same effect.

@@ -188,10 +188,10 @@ impl Cluster<'_> {
 
     fn dial(&mut self, from: usize, to: usize) -> Checked {
         let is_cut = self.is_cut(from, to);
-        let is_down = self.members[to].live().is_none();
-        if !is_cut && !is_down {
+        if !is_cut && self.members[to].live().is_some() {
             self.return_statements(from, to)?;
         }
+        let is_down = self.members[to].live().is_none();
         if is_cut || is_down || self.refuses_as_removed(to, from) {
             self.schedule_link(from, (90_000, 110_000), LinkEvent::Dial(to));
             if is_down && !is_cut {

@@ -1,25 +1,35 @@
 //! A member's volume and its process.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use fastrand::Rng;
-use raftery_driver::{Clients, Divergence, Input};
-use raftery_raft::{Instant, LogIndex, PROMISE_MAX, RaftConfig, RecoveredState, Term};
+use raftery_driver::{Clients, Divergence, Input, Stamp};
+use raftery_raft::{Instant, LogIndex, MemberId, PROMISE_MAX, RaftConfig, RecoveredState, Term};
 use raftery_state::{Leadership, MemberRecord};
 
 use super::contact::Contact;
 use super::history::History;
 use super::links::Link;
-use super::protocol::Record;
 use super::{
     Checked, Cluster, ELECTION_TIMEOUT, Event, HEARTBEAT_INTERVAL, Occurrence, ProcessEvent,
     disk_violation, id,
 };
 use crate::disk::{Disk, Started, bootstrap_log};
-use crate::handshake::Handshakes;
+use crate::handshake::{Handshakes, Held};
 use crate::inputs::InputCounts;
 use crate::key::Key;
 use crate::member::Patient;
 use crate::node::Node;
+
+/// What the server keeps in the file `volume`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Record {
+    /// Whether the files are others than those that it names.
+    pub(super) shows_copy: bool,
+    pub(super) statements: BTreeMap<MemberId, Held>,
+    pub(super) evidence: BTreeMap<MemberId, Stamp>,
+}
 
 /// The most members that a run creates.
 pub(super) const MEMBERS_MAX: usize = 12;

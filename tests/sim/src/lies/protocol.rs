@@ -3,27 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use raftery_driver::{Input, LogReport, Question, Stamp, VolumeStatus};
+use raftery_driver::{Input, LogReport, Question, VolumeStatus};
 use raftery_raft::{DiskRollback, MemberId};
 
 use super::member::{Call, Process};
 use super::{Checked, Cluster, Occurrence, ProcessEvent, id, number};
-use crate::handshake::{Held, Welcome};
+use crate::handshake::Welcome;
 
 /// The peers that will still be asked, and the reports of the others.
 pub(super) struct Round {
     waiting: Vec<usize>,
     question: Question,
     reports: BTreeMap<MemberId, LogReport>,
-}
-
-/// What the server keeps in the file `volume`.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Record {
-    /// Whether the files are others than those that it names.
-    pub(super) shows_copy: bool,
-    pub(super) statements: BTreeMap<MemberId, Held>,
-    pub(super) evidence: BTreeMap<MemberId, Stamp>,
 }
 
 impl Process {

@@ -245,10 +245,10 @@ fn a_forgotten_member_quarantines_itself_if_the_other_history_has_prevailed() {
             term: Term(term),
             is_leader,
             is_settled,
-            contradicts: true,
+            contradicts: foreign.contains(&id),
             ..start(id).report_log(now, &Question::default())
         };
-        let reports = foreign.clone().map(|id| (MemberId(id), report(id)));
+        let reports = (2..4).map(|id| (MemberId(id), report(id)));
         driver.on_log_reports(now, reports.collect());
         let case = format!("{foreign:?} {is_leader} {term} {is_settled}");
         assert_eq!(driver.divergence().is_some(), is_quarantined, "{case}");
