@@ -97,6 +97,13 @@ impl Bucket {
         &self.warnings
     }
 
+    /// Returns the warning about a key for server-side encryption that has no effect.
+    pub(crate) fn ignored_encryption(&self) -> Option<&String> {
+        let is_ignored =
+            |it: &&String| it.starts_with("AWS_SSE_") && it.contains(" is ignored without ");
+        self.warnings.iter().find(is_ignored)
+    }
+
     /// Returns the URL as it was given. It has no credentials.
     #[must_use]
     pub fn url(&self) -> &str {
@@ -389,6 +396,21 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_key_for_the_server_counts_only_with_its_method() -> Result<()> {
+        let key = ("AWS_SSE_KMS_KEY_ID".to_owned(), "key".to_owned());
+        let method = (
+            "AWS_SERVER_SIDE_ENCRYPTION".to_owned(),
+            "aws:kms".to_owned(),
+        );
+        for (variables, is_ignored) in [(vec![key.clone()], true), (vec![key, method], false)] {
+            let bucket =
+                Bucket::open_with("s3://bucket/a", Keys::default(), IfAbsent::Fail, variables)?;
+            assert_eq!(bucket.ignored_encryption().is_some(), is_ignored);
+        }
+        Ok(())
+    }
 
     #[tokio::test]
     async fn only_a_shared_directory_gives_its_group_access() -> Result<()> {

@@ -82,6 +82,12 @@ pub(crate) async fn run(command: &ClusterCommand) -> Result<()> {
         let mut screen = Screen::new(command.kube());
         if let Some((key, value)) = evaluate(command, &namespace, &evidence, &mut screen)? {
             let cluster = subjects(command, &namespace)?[0];
+            if let ClusterCommand::Replace {
+                target, yes: false, ..
+            } = command
+            {
+                request::confirm_replacement(cluster, namespace.member(target)?.1).await?;
+            }
             if !api.patch_annotation(cluster, key, Some(&value)).await? {
                 continue;
             }
@@ -157,7 +163,7 @@ fn evaluate(
         ClusterCommand::Members { view: args, .. } => {
             return show(args, &judged, report::members, screen);
         }
-        ClusterCommand::Replace { target, force } => {
+        ClusterCommand::Replace { target, force, .. } => {
             let (cluster, member) = namespace.member(target)?;
             request::replace(cluster, member, *force, evidence, screen)?
         }

@@ -98,6 +98,13 @@ pub(super) async fn find<'a>(
         };
         known.insert(history.id, kinship);
     };
+    if let Some(ignored) = job.bucket.ignored_encryption()
+        && catalog.histories.is_empty()
+    {
+        bail!(
+            "{ignored}, so the backup would not be encrypted with that key. Set both variables, or neither"
+        );
+    }
     if let Some((fault, false)) = job.downgrade(&catalog, plan.id) {
         bail!(fault);
     }

@@ -72,6 +72,9 @@ Examples:
         /// Cancel an unfinished request to replace another member.
         #[arg(long)]
         force: bool,
+        /// Do not ask before the data of a quarantined member is discarded.
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         target: MemberArgs,
     },

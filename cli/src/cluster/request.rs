@@ -1,6 +1,8 @@
 //! `raftery replace`, `restart`, `transfer` and `rotate-ca`: checks a request, and explains what will
 //! happen.
 
+use std::io::Write;
+
 use anyhow::{Result, bail, ensure};
 use raftery_status::MemberRole;
 use raftery_status::names::annotations::{REPLACE, RESTART, ROTATE_CA, TRANSFER};
@@ -11,6 +13,7 @@ use super::freshness::Freshness;
 use super::report::show_freshness;
 use super::resource::{Member, RaftCluster};
 use super::screen::Screen;
+use crate::prompt;
 
 /// The key and the value of an annotation that asks the operator to do something.
 pub(super) type Request = (&'static str, String);
@@ -44,12 +47,22 @@ pub(super) fn replace(
          once."
     );
     explain(cluster, &summary, evidence, screen);
-    if member.quarantined.is_some() {
-        let warning = "The member is quarantined. Writes that only it has are lost with its disk.";
-        screen.paragraph("Warning: ", warning);
-    }
     explain_cancel(cluster, REPLACE, "the member is removed", screen);
     Ok((REPLACE, member.id.clone()))
+}
+
+/// Asks before a replacement deletes the only copy of acknowledged writes.
+pub(super) async fn confirm_replacement(cluster: &RaftCluster, member: &Member) -> Result<()> {
+    if member.quarantined.is_none() {
+        return Ok(());
+    }
+    let arguments = ["quarantined.db", "--member", &member.name];
+    let save = cluster.kubectl("raftery snapshot save", &arguments);
+    let loss = format!(
+        "{member} is quarantined. Writes that only it has are lost with its disk. To keep a copy, first run {save}."
+    );
+    writeln!(std::io::stderr(), "{loss}")?;
+    prompt::accept_loss(&cluster.metadata.name, "replace it").await
 }
 
 pub(super) fn restart(cluster: &RaftCluster, evidence: &Evidence, screen: &mut Screen) -> Request {

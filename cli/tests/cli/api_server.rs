@@ -17,6 +17,32 @@ async fn replace(server: &str) -> Result<Option<String>> {
 }
 
 #[tokio::test]
+async fn a_quarantined_member_is_replaced_only_with_consent() -> Result<()> {
+    let list = Json(json!({"metadata": {}, "items": [{
+        "metadata": {"name": "demo", "resourceVersion": "1"},
+        "status": {"observedGeneration": 1, "members": [{"name": "demo-1", "id": "b1", "quarantined": "a proof"}]},
+    }]}));
+    let patches = Arc::new(Mutex::new(0));
+    let count = Arc::clone(&patches);
+    let annotate = move |body: Json<Value>| async move {
+        *count.lock().unwrap() += 1;
+        body
+    };
+    let router = Router::new()
+        .route(CLUSTERS, get(list))
+        .route(&format!("{CLUSTERS}/demo"), patch(annotate));
+    let server = serve(router).await?;
+    let refusal = replace(&server).await?.unwrap_or_default();
+    for words in ["quarantined.db --member demo-1", "add --yes"] {
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    assert_eq!(*patches.lock().unwrap(), 0);
+    raftery(&server, &["replace", "demo-1", "--yes"]).await?;
+    assert_eq!(*patches.lock().unwrap(), 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_request_is_repeated_after_a_conflict() -> Result<()> {
     let patches = Arc::new(Mutex::new(Vec::new()));
     let (seen, stored) = (Arc::clone(&patches), Arc::clone(&patches));

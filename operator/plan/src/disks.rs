@@ -1,12 +1,13 @@
 //! Marks volume claims with the ID of their member, and deletes those that are no longer needed.
 //!
 //! A node that does not respond cannot tell whose data it has. So a claim is marked before its node
-//! gets an identity, and a claim without a mark holds no data of this cluster.
+//! gets an identity, and a claim without a mark holds no data unless a person has restored it.
 
 use std::time::Duration;
 
 use crate::decision::Decision;
-use crate::observed::{Container, MachineState, WaitingFor};
+use crate::observed::{ClaimTemplate, Container, MachineState, WaitingFor};
+use crate::restore_state::Note;
 use crate::step::{Grace, Step};
 use crate::view::{ClusterView, PlacedMember, Presence};
 use crate::{moved, size};
@@ -123,7 +124,9 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     }
     let is_surplus = ordinal >= size::statefulset_replicas(view)
         || (claim.member.is_some() && ordinal >= size::wanted_ordinals(view));
-    if claim.terminating || is_surplus {
+    let is_known =
+        claim.member.is_some() || view.node(ordinal).is_some() || is_empty(view, ordinal);
+    if claim.terminating || (is_surplus && is_known) {
         return Some("it is empty and not needed".to_owned());
     }
     let age = view.time_since(view.pod(ordinal)?.created);
@@ -153,6 +156,17 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
         .fault_at(ordinal, age, silent)
         .filter(|_| age >= view.spec.patience() && !view.is_irreplaceable(ordinal))?;
     Some(format!("the node has no data, and {fault}"))
+}
+
+/// Returns whether an unmarked volume has no data that counts. A person may have restored one without its mark.
+pub(crate) fn is_empty(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let template = view.observed.statefulset.as_ref().map(|set| &set.claims);
+    view.claim(ordinal).is_none_or(|claim| {
+        claim.is_unused
+            || view.notes.restore.iter().any(Note::refounds)
+            || (view.notes.reset.iter()).any(|it| it.claims.contains(&claim.version.uid))
+            || matches!(template, Some(ClaimTemplate::Current(since)) if claim.created >= *since)
+    })
 }
 
 /// Deletes the volume claim of an ordinal, then its pod. Kubernetes keeps the claim until the pod

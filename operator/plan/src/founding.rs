@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::decision::{Decision, Obstacle};
 use crate::ids::ClusterId;
-use crate::observed::{ClaimTemplate, Identity};
-use crate::restore_state::{AttemptState, Note};
+use crate::observed::Identity;
+use crate::restore_state::AttemptState;
 use crate::step::Step;
 use crate::view::{ClusterView, Presence};
 use crate::{disks, size};
@@ -120,22 +120,11 @@ fn create_with_majority(view: &ClusterView<'_>) -> Option<Decision> {
     let is_blank = view.identities().next().is_none()
         && view.marked_claims().next().is_none()
         && (view.observed.ordinals.keys())
-            .all(|at| view.node(*at).is_some() || is_empty(view, *at));
+            .all(|at| view.node(*at).is_some() || disks::is_empty(view, *at));
     // A founder that no longer responds may have created the cluster.
     let has_no_rival = requested_cluster(view).is_none() || noted_founder(view).is_some();
     create_cluster(view)
         .filter(|_| is_blank && has_no_rival && is_enough_to_restore(view, 0..view.spec.replicas))
-}
-
-/// Returns whether an unmarked volume has no data that counts. A person may have restored one without its mark.
-fn is_empty(view: &ClusterView<'_>, ordinal: u32) -> bool {
-    let template = view.observed.statefulset.as_ref().map(|set| &set.claims);
-    view.claim(ordinal).is_none_or(|claim| {
-        claim.is_unused
-            || view.notes.restore.iter().any(Note::refounds)
-            || (view.notes.reset.iter()).any(|it| it.claims.contains(&claim.version.uid))
-            || matches!(template, Some(ClaimTemplate::Current(since)) if claim.created >= *since)
-    })
 }
 
 /// Returns the cluster that a node was asked to create. The client Service remembers it if the status is lost.

@@ -281,7 +281,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns the ordinals whose claim names a member, with that member.
-    pub(crate) fn marked_claims(&self) -> impl Iterator<Item = (u32, MemberId)> + use<'a> {
+    pub fn marked_claims(&self) -> impl Iterator<Item = (u32, MemberId)> + use<'a> {
         let ordinals = self.observed.ordinals.iter();
         ordinals.filter_map(|(ordinal, seen)| Some((*ordinal, seen.claim.as_ref()?.member?)))
     }

@@ -79,8 +79,16 @@ impl Pass<'_> {
     ) -> Template {
         let was_enabled = self.status.auth.as_ref().is_some_and(|auth| auth.enabled);
         let is_enabled = view.auth().map_or(was_enabled, |auth| auth.is_enabled);
-        let Some(running) = running.filter(|_| view.spec.users.is_some() && !is_enabled) else {
+        if view.spec.users.is_none() || is_enabled {
             return wanted;
+        }
+        let Some(running) = running else {
+            let mut inputs = wanted.inputs;
+            // Retained volumes may have data, but no users.
+            if view.observed.statefulset.is_none() && view.marked_claims().next().is_some() {
+                (inputs.client_access, inputs.client_ca_secret) = (None, None);
+            }
+            return Template::new(inputs);
         };
         let (mut inputs, running) = (wanted.inputs, &running.inputs);
         // Another CA for clients may have signed certificates for people without any right here.

@@ -8,9 +8,11 @@ use raftery_tls::Certificate;
 use raftery_walks::Model;
 use serde_json::{Value, json};
 
+use super::growth_test::prepare;
 use super::pass::Pass;
 use super::world_test::{CORE, DEMO, POD, World};
 use crate::act::declaration;
+use crate::api::ClientAccess;
 use crate::observe::data_of;
 
 const PASSWORD: &str = "correct horse";
@@ -220,6 +222,23 @@ async fn more_open_access_waits_until_authentication_is_on() {
         declare(&mut world).await;
         world.reconcile("demo").await;
         assert_ne!(world.hash(), before);
+    }
+}
+
+#[tokio::test]
+async fn retained_volumes_start_with_mutual_tls_until_authentication_is_on() {
+    let spec = json!({"clientAccess": "Plaintext", "auth": {}});
+    for (member, expected) in [(None, Some(ClientAccess::Plaintext)), (Some("a1"), None)] {
+        let mut world = World::with_demo(&json!({})).await;
+        world.create_pods();
+        let mark = json!({"metadata": {"annotations": {"raftery.dev/member-id": member}}});
+        let claim = format!("{CORE}/persistentvolumeclaims/data-demo-0");
+        world.api.patch(&claim, &mark);
+        world.recreate(&spec).await;
+        assert_eq!(
+            prepare(&mut world).await.template.inputs.client_access,
+            expected
+        );
     }
 }
 

@@ -100,6 +100,22 @@ fn an_unbound_claim_with_a_mark_or_a_source_stays() {
 }
 
 #[test]
+fn a_surplus_volume_from_before_the_statefulset_is_never_deleted_unseen() {
+    for is_older in [false, true] {
+        let plan = plan_with(&Model::founded(3), |observed| {
+            let mut claim = observed.ordinals[&0].claim.clone().unwrap();
+            (claim.member, claim.is_unused) = (None, false);
+            claim.created = match is_older {
+                true => raftery_plan::Timestamp::MIN,
+                false => raftery_plan::Timestamp::MAX,
+            };
+            observed.ordinals.entry(4).or_default().claim = Some(claim);
+        });
+        assert_eq!(plan.step.is_none(), is_older, "{plan}");
+    }
+}
+
+#[test]
 fn a_new_voter_whose_pod_is_not_ready_yet_is_not_surplus() {
     for size in [1, 2] {
         let mut model = Model::founded(size);
