@@ -56,6 +56,10 @@ async fn import(
     let state = observer.import_state().await.ok().flatten();
     if args.bump_revision.is_none() && !args.keep_revision {
         prepared.source.bump = match state.as_ref().and_then(|it| it.import) {
+            Some(begun) if begun.bump == 0 && !prepared.is_bumped() => bail!(
+                "the cluster has begun an import that keeps the revision. To continue it, add --keep-revision. To bump \
+                 the revision, start over with a new cluster"
+            ),
             Some(begun) => begun.bump,
             // That revision tells the backup which history the cluster continues.
             None if prepared.is_bumped() => 0,

@@ -91,13 +91,14 @@ impl Selection {
     /// Notes a key for [`Selection::neighbour`]. Clones share their notes.
     pub fn note(&self, key: &[u8]) {
         for (prefix, examples) in self.prefixes.iter().zip(self.examples.iter()) {
-            if let Some([next, ..]) = key.strip_prefix(&prefix[..]) {
-                examples[usize::from(*next != b'/')].get_or_init(|| key.to_vec());
+            if let Some(rest) = key.strip_prefix(&prefix[..]) {
+                let is_other = rest.first().is_some_and(|next| *next != b'/');
+                examples[usize::from(is_other)].get_or_init(|| key.to_vec());
             }
         }
     }
 
-    /// Returns a prefix such as `/shop` and a key of `/shop2/`, if the noted keys also include one of `/shop/`.
+    /// Returns a prefix such as `/shop` and a key of `/shop2/`, if the noted keys also include `/shop` or one of `/shop/`.
     pub fn neighbour(&self) -> Option<(&[u8], &[u8])> {
         let mut all = self.prefixes.iter().zip(self.examples.iter());
         all.find_map(|(prefix, [own, other])| {
@@ -290,6 +291,7 @@ mod tests {
             ("/shop", "/shop/a /shop2/a", true),
             ("/shop", "/shop-test /shop/a", true),
             ("/shop", "/shop /shop/a /other", false),
+            ("/shop", "/shop /shop2/a", true),
             ("/sh", "/shop/a /shop2/a", false),
             ("/shop/", "/shop//a /shop/a", false),
             ("", "/a b", false),

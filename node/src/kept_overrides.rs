@@ -13,24 +13,41 @@ use raftery_replica::handle::Handle;
 use tracing::warn;
 
 pub(crate) const RECORD_FILE: &str = "kept-overrides";
+/// Stands for all settings.
+const ALL: &str = "*";
 
 /// Returns true if the last start in this data directory may have used the override of `key`.
 pub(crate) fn is_kept(dir: &Path, key: &str) -> bool {
+    kept(dir).iter().any(|it| it == key || it == ALL)
+}
+
+/// Carries the record over to this start, which may still fail. Must be called before the member counts the start.
+/// Returns its number.
+pub(crate) fn begin_start(dir: &Path) -> u64 {
+    let start = starts(dir).saturating_add(1);
+    write(dir, start, kept(dir));
+    start
+}
+
+/// Forgets the overrides without which the member has opened its ports.
+pub(crate) fn finish_start(config: &NodeConfig, start: u64) {
+    let keys = config.kept_overrides.iter().map(|it| it.key.clone());
+    write(&config.data_dir, start, keys.collect());
+}
+
+fn kept(dir: &Path) -> Vec<String> {
     let record = read(dir, RECORD_FILE);
-    let mut words = record.split(' ');
+    let mut words = record.split_whitespace();
     match words.next().and_then(|start| start.parse::<u64>().ok()) {
-        Some(start) if start >= starts(dir) => words.any(|kept| kept == key),
-        Some(_) | None => dir.join("store").exists(),
+        Some(start) if start >= starts(dir) => words.map(str::to_owned).collect(),
+        Some(_) | None => Vec::from_iter(dir.join("store").exists().then(|| ALL.to_owned())),
     }
 }
 
-/// Writes the record. Must be called before the member counts this start. A failure does not stop the start.
-pub(crate) fn record(config: &NodeConfig) {
-    let dir = &config.data_dir;
-    let mut words = vec![starts(dir).saturating_add(1).to_string()];
-    words.extend(config.kept_overrides.iter().map(|it| it.key.clone()));
-    if let Err(error) = small::replace(&RealFs, &dir.join(RECORD_FILE), words.join(" ").as_bytes())
-    {
+/// A failure does not stop the start.
+fn write(dir: &Path, start: u64, keys: Vec<String>) {
+    let record = [vec![start.to_string()], keys].concat().join(" ");
+    if let Err(error) = small::replace(&RealFs, &dir.join(RECORD_FILE), record.as_bytes()) {
         warn!(%error, "the next start may let a flag or a variable weaken the TLS of the configuration file");
     }
 }
@@ -58,4 +75,25 @@ fn starts(dir: &Path) -> u64 {
 fn read(dir: &Path, name: &str) -> String {
     let bytes = small::read(&RealFs, &dir.join(name)).ok().flatten();
     String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_successful_start_ends_an_override() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig {
+            data_dir: dir.path().to_owned(),
+            ..NodeConfig::default()
+        };
+        std::fs::create_dir(dir.path().join("store")).unwrap();
+        let start = begin_start(dir.path());
+        assert!(is_kept(dir.path(), "client-cert-auth"));
+        finish_start(&config, start);
+        assert!(!is_kept(dir.path(), "client-cert-auth"));
+        begin_start(dir.path());
+        assert!(!is_kept(dir.path(), "client-cert-auth"));
+    }
 }

@@ -87,7 +87,7 @@ async fn run_node(
     config.start = first.config.start.clone();
     let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
         .map_err(RunError::DataDir)?;
-    kept_overrides::record(&config);
+    let start_number = kept_overrides::begin_start(&config.data_dir);
     // Nobody follows etcd's runbooks on the operator's volumes.
     if config.start != ClusterStart::Managed {
         marker::renew(&RealFs, &config.data_dir, log.is_none());
@@ -137,6 +137,7 @@ async fn run_node(
     let mut other_ports = ServedPorts::default();
     let served = (&mut client_port, &mut other_ports);
     serve(&config, &info, &handle, &tls, jwt, served)?;
+    kept_overrides::finish_start(&config, start_number);
     let stop = async {
         tokio::select! {
             () = shutdown.cancelled() => {}

@@ -39,6 +39,8 @@ struct Summary {
     bytes: u64,
     /// Whether any of its objects needs a key.
     is_encrypted: bool,
+    #[serde(skip)]
+    has_plaintext: bool,
 }
 
 /// No history can restore a time between these two.
@@ -78,6 +80,7 @@ impl Listing {
             recovery_point: history.recovery_point(),
             verified_at: history.verified_at(),
             bytes: history.objects.iter().map(|object| object.bytes).sum(),
+            has_plaintext: history.objects.iter().any(|it| !it.name.is_encrypted),
             is_encrypted: history
                 .objects
                 .iter()
@@ -136,7 +139,12 @@ impl Listing {
         for history in &self.histories {
             let mut totals = vec![
                 format_bytes(history.bytes),
-                if history.is_encrypted { "yes" } else { "no" }.to_owned(),
+                match (history.is_encrypted, history.has_plaintext) {
+                    (true, false) => "yes",
+                    (true, true) => "partly",
+                    (false, _) => "no",
+                }
+                .to_owned(),
                 history
                     .verified_at
                     .map_or("never".to_owned(), |time| format_age(time, now)),

@@ -106,8 +106,8 @@ fn a_surplus_volume_from_before_the_statefulset_is_never_deleted_unseen() {
             let mut claim = observed.ordinals[&0].claim.clone().unwrap();
             (claim.member, claim.is_unused) = (None, false);
             claim.created = match is_older {
-                true => raftery_plan::Timestamp::MIN,
-                false => raftery_plan::Timestamp::MAX,
+                true => jiff::Timestamp::MIN,
+                false => jiff::Timestamp::MAX,
             };
             observed.ordinals.entry(4).or_default().claim = Some(claim);
         });
