@@ -14,6 +14,8 @@ use crate::direct::{call_as_root, find};
 use crate::output::say;
 use crate::progress::Progress;
 
+/// A member that has just started listens for 5 s before it reports a wait.
+const START_TIMEOUT: Duration = Duration::from_secs(8);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -21,6 +23,10 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
     let cluster = find(&args.target, &args.direct).await?;
     let monitor = Monitor::start(Rc::clone(&cluster));
     let monitor = Progress::waiting("Querying the members", monitor).await?;
+    let is_writable = || monitor.overview().writes.level == Level::Good;
+    let has_decided = || is_writable() || !monitor.members_with_a_loss_to_accept().is_empty();
+    let wait = follow(&monitor, START_TIMEOUT, has_decided);
+    Progress::waiting("Waiting for the members to ask their peers", wait).await;
     let members = monitor.members_with_a_loss_to_accept();
     for (name, address) in &members {
         let call = async |it| (RecoveryClient::new(it).accept_loss(AcceptLossRequest {})).await;
@@ -33,17 +39,7 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
     if members.is_empty() {
         say("No member that responds waits for this decision, so nothing was changed.")?;
     } else {
-        let is_writable = async {
-            while monitor.overview().writes.level != Level::Good {
-                sleep(POLL_PAUSE).await;
-            }
-        };
-        let wait = async {
-            tokio::select! {
-                never = monitor.run() => match never {},
-                _ = timeout(ELECTION_TIMEOUT, is_writable) => {}
-            }
-        };
+        let wait = follow(&monitor, ELECTION_TIMEOUT, is_writable);
         Progress::waiting("Waiting for a leader", wait).await;
     }
     let writes = monitor.overview().writes;
@@ -52,4 +48,18 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
         bail!("{result} The command `status` shows what the cluster waits for");
     }
     say(&result)
+}
+
+/// Keeps the monitor's view current until `is_done` returns true, but for at most `limit`.
+async fn follow(monitor: &Monitor, limit: Duration, is_done: impl Fn() -> bool) {
+    let poll = async {
+        while !is_done() {
+            sleep(POLL_PAUSE).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = timeout(limit, poll) => {}
+        never = monitor.run() => match never {},
+    }
 }
