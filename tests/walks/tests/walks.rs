@@ -103,7 +103,7 @@ fn random_walks_break_no_rule() {
     if let Some(seed) = variable("SEED") {
         return walk(seed, true, &mut Counts::new());
     }
-    let (counts, walks) = run_walks(0, 1_000_000, EXPECTED);
+    let (counts, walks) = run_walks(0, 1_500_000, EXPECTED);
     let healed = counts["the spec is reached"];
     assert!(
         healed > walks * 3 / 4,

@@ -125,8 +125,8 @@ async fn messages_and_events_are_counted() {
     client.next().await;
     let page = member.handle.metrics().encode();
     for (name, label, value) in [
-        ("grpc_server_msg_received_total", "\"Watch\"", " 1"),
-        ("grpc_server_msg_sent_total", "\"Watch\"", " 2"),
+        ("grpc_server_msg_received_total", "etcdserverpb.Watch", " 1"),
+        ("grpc_server_msg_sent_total", "etcdserverpb.Watch", " 2"),
         ("grpc_server_msg_received_total", "\"Put\"", " 1"),
         ("grpc_server_msg_sent_total", "\"Put\"", " 1"),
         ("etcd_server_client_requests_total", "stream", " 1"),
