@@ -124,8 +124,12 @@ fn why_unneeded(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     }
     let is_surplus = ordinal >= size::statefulset_replicas(view)
         || (claim.member.is_some() && ordinal >= size::wanted_ordinals(view));
-    let is_known =
-        claim.member.is_some() || view.node(ordinal).is_some() || is_empty(view, ordinal);
+    // A claim that precedes the StatefulSet and all members' claims was put there by a person.
+    let is_later = |(at, _)| view.claim(at).is_some_and(|it| it.created <= claim.created);
+    let is_known = claim.member.is_some()
+        || view.node(ordinal).is_some()
+        || is_empty(view, ordinal)
+        || view.marked_claims().any(is_later);
     if claim.terminating || (is_surplus && is_known) {
         return Some("it is empty and not needed".to_owned());
     }

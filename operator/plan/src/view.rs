@@ -280,8 +280,13 @@ impl<'a> ClusterView<'a> {
         self.claim(ordinal).is_some_and(|claim| claim.terminating)
     }
 
+    /// Returns true if there are volumes of members, but no StatefulSet yet.
+    pub fn has_only_retained_volumes(&self) -> bool {
+        self.observed.statefulset.is_none() && self.marked_claims().next().is_some()
+    }
+
     /// Returns the ordinals whose claim names a member, with that member.
-    pub fn marked_claims(&self) -> impl Iterator<Item = (u32, MemberId)> + use<'a> {
+    pub(crate) fn marked_claims(&self) -> impl Iterator<Item = (u32, MemberId)> + use<'a> {
         let ordinals = self.observed.ordinals.iter();
         ordinals.filter_map(|(ordinal, seen)| Some((*ordinal, seen.claim.as_ref()?.member?)))
     }

@@ -85,7 +85,7 @@ impl Pass<'_> {
         let Some(running) = running else {
             let mut inputs = wanted.inputs;
             // Retained volumes may have data, but no users.
-            if view.observed.statefulset.is_none() && view.marked_claims().next().is_some() {
+            if view.has_only_retained_volumes() {
                 (inputs.client_access, inputs.client_ca_secret) = (None, None);
             }
             return Template::new(inputs);
