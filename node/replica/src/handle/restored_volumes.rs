@@ -129,7 +129,7 @@ impl Handle {
             let awaited = Some(awaited).filter(|it| !it.is_empty());
             Some(format!(
                 "this member's volume is a copy, so it does not vote while members that may have newer data are absent: \
-                 {}. Start them. If they are permanently lost, run {accept}, which gives up the writes that only they have",
+                 {}. Start them. If their data is permanently lost, run {accept}, which gives up the writes that only they have",
                 awaited.as_deref().unwrap_or("all others")
             ))
         } else {

@@ -46,8 +46,7 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
     );
     progress.print("the release runs");
 
-    upgrade_operator().await?;
-    upgrade_members(&demo, held).await?;
+    upgrade(&demo, held).await?;
     progress.print("the members run the new version");
     let replaced = demo.member_id(1).await?;
     plugin(&demo, &["replace", "demo-1"]).await?;
@@ -85,19 +84,22 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
     check_backup(&demo, &puts).await?;
 
     if has_trial {
-        upgrade_operator().await?;
-        upgrade_members(&demo, held).await?;
+        upgrade(&demo, held).await?;
         finalize_and_refuse_a_downgrade(&demo, release).await?;
         progress.print("the trial has ended, and a downgrade is refused");
     }
     Ok(())
 }
 
-/// `held` is the cluster version of the release.
-async fn upgrade_members(demo: &RaftCluster, held: u32) -> Result<()> {
+/// Upgrades the operator, and then the members. `held` is the cluster version of the release.
+async fn upgrade(demo: &RaftCluster, held: u32) -> Result<()> {
     let members = member_runs(demo).await?;
-    demo.patch(&json!({ "options": { "upgradeDelay": "7d" } }))
-        .await?;
+    upgrade_operator().await?;
+    // Only versions above 10 have a trial by default. Members of these releases ignore the option.
+    if held < ClusterVersion::STAGES.0 {
+        demo.patch(&json!({ "options": { "upgradeDelay": "7d" } }))
+            .await?;
+    }
     reconcile(demo).await?;
     ensure!(
         member_runs(demo).await? == members,

@@ -52,6 +52,12 @@ impl Remedy {
         Ok(remedies)
     }
 
+    /// Returns the remedy that consists of one command, and announces no loss.
+    pub(super) fn running(command: &str) -> Self {
+        let (goal, steps) = (String::new(), vec![Step::Run(command.to_owned())]);
+        Self { goal, steps }
+    }
+
     pub(super) fn runs(&self, words: &str) -> bool {
         (self.steps.iter()).any(|step| matches!(step, Step::Run(line) if line.contains(words)))
     }

@@ -130,6 +130,18 @@ fn conclude(site: &Site, look: &Look, messages: &[Message], waited: Duration) ->
     if !stopped.is_empty() && (is_whole || look.responses().next().is_none()) {
         return Some(Next::StartHosts(stopped));
     }
+    let command = messages.iter().find_map(|it| {
+        let text = it.text.strip_prefix("A copied volume waits")?;
+        text.split('`')
+            .find(|it| it.starts_with("raftery accept-loss"))
+    });
+    if let Some(command) = command.filter(|_| waited > PATIENCE) {
+        // The message says to start the members first.
+        return Some(match stopped.is_empty() {
+            true => Next::Follow(command.to_owned(), Remedy::running(command)),
+            false => Next::StartHosts(stopped),
+        });
+    }
     let forces =
         |it: &Message| it.source == Source::Status && it.remedies.iter().any(Remedy::forces);
     if !is_whole
