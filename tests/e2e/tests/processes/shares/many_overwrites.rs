@@ -17,6 +17,8 @@ use crate::machines::after_mounts;
 
 const BATCH_WRITES: usize = 1_024;
 const TXN_WRITES: usize = 128;
+/// The gaps that the deleted keys have left, and the buffers of the requests, take the rest.
+const REUSED_PERCENT_MIN: u64 = 80;
 const KEYS_FULL: &str = "the keys have reached the memory limit";
 const PROCESS_FULL: &str = "process has nearly reached its memory limit";
 
@@ -56,9 +58,18 @@ async fn fill_delete_and_overwrite(limited: &mut LimitedCluster, key_bytes: usiz
     limited.finish_step("seven of each eight keys are deleted")?;
 
     let long = |number| TxnOp::put(name("/long/", number, 3 * key_bytes), "", None);
-    let longer = write_until_full(&clients, long, &[KEYS_FULL]).await?;
-    limited.finish_step(&format!("{longer} longer keys fit"))?;
-    // The keys have all their memory by now, so either limit may come first.
+    // At the end, the process and the keys are both close to their limits, so either refusal may come first.
+    let longer = write_until_full(&clients, long, &[KEYS_FULL, PROCESS_FULL]).await?;
+    let node = &limited.cluster.nodes[0];
+    let percent = 100 * node.metric("raftery_stored_memory_live_bytes").await?
+        / node.metric("raftery_stored_memory_max_bytes").await?;
+    limited.finish_step(&format!(
+        "{longer} longer keys fit, and take {percent} % of the keys' memory"
+    ))?;
+    ensure!(
+        percent >= REUSED_PERCENT_MIN,
+        "the freed memory is not used again"
+    );
     let overwrites = write_until_full(&clients, overwrite, &[KEYS_FULL, PROCESS_FULL]).await?;
     limited.finish_step(&format!("{overwrites} overwrites fit"))?;
 
