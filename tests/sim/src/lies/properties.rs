@@ -266,6 +266,17 @@ impl Cluster<'_> {
         require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
     }
 
+    /// Checks a member that a peer's report has just quarantined. That peer may have been restored since.
+    pub(super) fn check_quarantine_by_report(&mut self, at: usize) -> Checked {
+        let what = format!("{} is quarantined by a report", id(at));
+        self.print(format_args!("{what}"));
+        self.promises.has_quarantined = true;
+        require(self.promises.has_forked, NO_FALSE_QUARANTINE, || {
+            what.clone()
+        })?;
+        require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
+    }
+
     /// Checks a member that has found its committed entries in conflict with this entry, which it had once held.
     pub(super) fn check_own_quarantine(&mut self, at: usize, forgotten: LogId) -> Checked {
         let what = format!("{} is quarantined for its own entry {forgotten}", id(at));

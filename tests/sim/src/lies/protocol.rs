@@ -149,7 +149,11 @@ impl Cluster<'_> {
             return Ok(());
         }
         let (now, process) = (self.now, self.members[at].process());
+        let before = process.node.driver.divergence();
         process.node.driver.on_log_reports(now, round.reports);
+        if process.node.driver.divergence() != before {
+            self.check_quarantine_by_report(at)?;
+        }
         self.end_turn(at)?;
         self.begin_round(at);
         Ok(())

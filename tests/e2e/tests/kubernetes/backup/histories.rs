@@ -100,9 +100,15 @@ async fn one_manifest_in_two_namespaces_mixes_no_data() -> Outcome {
     let manifest = small_manifest(&s3);
     first.kube.apply(&manifest).await?;
     let mut client = connect(&production).await?;
+    // By default, the second cluster neither restores the other's backup nor writes to it.
     second.kube.apply(&manifest).await?;
-    let mut tester = connect(&staging).await?;
     wait_for_event(&staging, "StartedEmpty", &s3.url("demo")).await?;
+    wait_for_event(&staging, "BackupFailing", "a URL of its own").await?;
+    destroy(&staging).await?;
+    let mut copying: serde_json::Value = serde_json::from_str(&manifest)?;
+    copying["items"][2]["spec"]["bootstrap"] = json!({ "backup": {} });
+    second.kube.apply(&copying.to_string()).await?;
+    let mut tester = connect(&staging).await?;
 
     stop_at(&production, put(&mut client, "key/order").await?).await?;
     destroy(&production).await?;
