@@ -586,7 +586,10 @@ async fn new_figures_alone_are_written_rarely() {
             [&before, &before.replace(from, to)].map(|it| serde_json::from_str(it).unwrap());
         is_worth_writing(&before, &after, Duration::from_secs(seconds))
     };
-    for (from, to) in [("2027-01-05T10", "2027-01-05T11"), ("41 ms", "5 ms")] {
+    for (from, to) in [
+        (r#"Until":"2027-01-05T10"#, r#"Until":"2027-01-05T11"#),
+        ("41 ms", "5 ms"),
+    ] {
         assert!(
             !is_written(from, to, 29) && is_written(from, to, 30),
             "{from}"
