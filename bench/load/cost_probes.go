@@ -21,6 +21,7 @@ const (
 	importService      = "/raftery.imports.v1.Import/"
 	insightService     = "/raftery.insight.v1.Insight/"
 	quotasService      = "/raftery.quotas.v1.Quotas/"
+	recoveryService    = "/raftery.recovery.v1.Recovery/"
 	healthService      = "/grpc.health.v1.Health/"
 
 	asked = "asked for"
@@ -161,6 +162,7 @@ func statusProbes() []probe {
 		{method: maintenanceService + "Downgrade", request: &pb.DowngradeRequest{Action: pb.DowngradeRequest_CANCEL}},
 		{method: importService + "Step", variant: "(refused)", request: fields(fields(int64(1)), fields()), refusal: codes.FailedPrecondition},
 		{method: importService + "Move", variant: "without a step", request: fields()},
+		{method: recoveryService + "AcceptLoss", request: fields()},
 		{method: insightService + "Member", request: fields()},
 		{method: insightService + "Windows", request: fields()},
 		{method: insightService + "Batch", request: fields()},
