@@ -178,12 +178,15 @@ impl Sightings {
             );
             ("The quorum depends on a damaged member", text)
         } else {
-            let recovery = (survivors.iter().any(|it| self.has_changed_peer_url(it)))
-                .then(|| self.last_resort("a majority cannot return to its peer URLs"));
+            // Restored volumes can contradict each other in a way that no member can prove.
+            let has_moved = survivors.iter().any(|it| self.has_changed_peer_url(it));
+            let recovery = self.last_resort(match has_moved {
+                true => "a majority cannot return to its peer URLs",
+                false => "none of these is the cause, and no leader is elected within a minute",
+            });
             let text = format!(
                 "{responding} of {all} voters are running, which is a majority. If {watch} shows no leader within a few seconds, \
-                 look for a network partition between their peer URLs, rejected peer certificates, or hanging disks.{start}{}",
-                recovery.unwrap_or_default()
+                 look for a network partition between their peer URLs, rejected peer certificates, or hanging disks.{start}{recovery}"
             );
             ("No leader is elected", text)
         };

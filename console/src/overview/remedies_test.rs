@@ -143,6 +143,16 @@ fn a_member_with_a_changed_peer_url_is_not_replaced() {
 }
 
 #[test]
+fn a_majority_that_elects_no_leader_gets_a_last_resort() {
+    let seen = cluster(|view| {
+        view.has_quorum = false;
+        true
+    });
+    let parts = ["Only if none of these is the cause", "--force-new-cluster"];
+    assert_advises(&seen, "No leader is elected", &parts);
+}
+
+#[test]
 fn a_notice_is_a_warning_with_the_name_of_its_member() {
     let seen = sightings(&Status::unavailable(""), 1, |view| {
         view.notices.extend((view.id == 3).then(|| Notice {

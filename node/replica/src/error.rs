@@ -288,8 +288,8 @@ pub enum StartError {
     BumpTooLate,
     /// This member can't continue its cluster alone.
     #[error(
-        "member {0} was removed from its cluster, so --force-new-cluster can't continue it: use the data of \
-         another member"
+        "member {0} was removed from its cluster, or had not joined it yet, so --force-new-cluster can't continue it: \
+         use the data of another member, or restore a backup"
     )]
     NotMember(MemberId),
 }

@@ -257,9 +257,11 @@ pub fn start_within(
     let boots = Arc::new(PeerBoots::open(RealFs, &config.data_dir)?);
     let record = VolumeRecord::read(&RealFs, &config.data_dir, me.lineage)?;
     let volume_inputs = volume_inputs(config, &record);
+    let (written, durable) = watch::channel(record.clone());
     let (volume_record, record_changes) = watch::channel(record);
-    let store_record = VolumeRecord::store_changes(record_changes, config.data_dir.clone());
-    let witness = Arc::new(Witness::new(volume_record.clone()));
+    let store_record =
+        VolumeRecord::store_changes(record_changes, written, config.data_dir.clone());
+    let witness = Arc::new(Witness::new(volume_record.clone(), durable));
     let (committed, committed_in) = mpsc::unbounded_channel();
     let (applied_out, applied_in) = watch::channel(applied.index);
     let watched_in = applied_in.clone();

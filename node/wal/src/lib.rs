@@ -24,6 +24,7 @@
 //! The library raft-engine is not used, because it is built for many Raft groups in one process, and needs a second log
 //! format.
 
+mod alone;
 mod contents;
 mod create;
 mod directory;
@@ -46,6 +47,7 @@ mod types;
 mod wal;
 mod writer;
 
+pub use alone::continue_alone;
 pub use contents::LogContents;
 pub use error::{Damage, WalError};
 pub use evicted::EvictedEntries;

@@ -149,6 +149,21 @@ impl Handshakes {
         is_new
     }
 
+    /// Returns the statements that a caller brings to a member with an empty log.
+    pub(crate) fn introductions(&self, driver: &Driver<impl Clients>) -> Vec<(MemberId, Held)> {
+        let all = (self.stored.clone().into_iter()).chain([(self.me, self.pong(driver).held)]);
+        Vec::from_iter(all.filter(|_| driver.divergence().is_none()))
+    }
+
+    pub(crate) fn adopt(&mut self, introductions: Vec<(MemberId, Held)>) {
+        for (id, held) in introductions {
+            let known = self.stored.entry(id).or_insert(held);
+            if known.stamp.at.index < held.stamp.at.index {
+                *known = held;
+            }
+        }
+    }
+
     /// A quarantined member reports no rollbacks, because its evidence is from an abandoned history.
     pub(crate) fn statements(&self, driver: &Driver<impl Clients>, peer: MemberId) -> Statements {
         if driver.divergence().is_some() {

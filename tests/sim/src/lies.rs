@@ -8,7 +8,7 @@
 //! A run begins with ordinary faults, during which volumes are copied. In half of the runs, members are also added,
 //! removed and replaced (`changes`). Up to three restores follow (`restores`), and no loss may be silent (`losses`).
 //! After each one, all faults end, and every member must vote and follow the leader, unless it needs a person
-//! (`recovery`). Some runs end with bit rot in the stores (`rot`), and others with members that lose values and ask to
+//! (`recovery`), whose printed command must then end the wait (`forced`). Some runs end with bit rot in the stores (`rot`), and others with members that lose values and ask to
 //! exit (`exits`).
 //!
 //! `sim --lies --seed 17` repeats a run and prints each event.
@@ -17,6 +17,7 @@ mod changes;
 mod contact;
 mod effects;
 mod exits;
+mod forced;
 mod history;
 mod links;
 mod losses;

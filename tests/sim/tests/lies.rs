@@ -44,6 +44,7 @@ fn tell_with_several_timings(story: Story) {
 #[test]
 fn a_restored_sole_member_does_not_split_the_cluster() {
     tell_with_several_timings(Story::SoleMemberAfterGrowth);
+    tell_with_several_timings(Story::SoleMemberRightAfterGrowth);
 }
 
 #[test]

@@ -7,10 +7,10 @@ use std::io;
 
 use raftery_config::{FORCED_LINEAGE_FILE, NodeConfig};
 use raftery_fs::{Fs, RealFs, small};
-use raftery_raft::{ConfChange, Entry, HardState, LogId, MemberId, Membership, Payload, Term};
+use raftery_raft::{Entry, HardState, LogId, MemberId, Membership, Payload};
 use raftery_state::command::{self, Command, NO_CLIENT};
 use raftery_state::{ClusterVersion, CommandError, StateError};
-use raftery_wal::{RecoveredState, Wal};
+use raftery_wal::{RecoveredState, Wal, continue_alone};
 use tracing::warn;
 
 use crate::data::identity::random_recovered_lineage;
@@ -66,7 +66,8 @@ pub(crate) fn begin_lineage_if_forced(
     // The other members' copies are given up for this one.
     scrub()?;
     let lineage = random_recovered_lineage()?;
-    let alone = continue_alone(recovered, lineage, membership)?;
+    let me = recovered.identity.member_id;
+    let alone = continue_alone(recovered, lineage, membership).ok_or(StartError::NotMember(me))?;
     let ending = ending_commands(config, present, bump);
     let contents = append_committed(alone, ending).map_err(StateError::from)?;
     note_forced_lineage(config, lineage)?;
@@ -88,63 +89,9 @@ pub(crate) fn is_pending(config: &NodeConfig, lineage: u64) -> bool {
     config.force_new_cluster && !is_applied
 }
 
-/// Returns the log with which a member continues alone. Each of its entries counts as committed, since a
-/// majority may have acknowledged it. Entries that remove all other members follow.
-pub(crate) fn continue_alone(
-    recovered: RecoveredState,
-    lineage: u64,
-    mut membership: Membership,
-) -> Result<RecoveredState, StartError> {
-    let mut entries = recovered.entries;
-    let me = recovered.identity.member_id;
-    let mut skips_changes = false;
-    for entry in &mut entries {
-        if let Payload::ConfChange(change) = &entry.payload
-            && entry.id.index > membership.index
-        {
-            let mut changed = membership.clone();
-            changed.apply_conf_change(entry.id.index, change);
-            // This may be the only disk that is left. Don't complete its removal, nor changes that build on it.
-            skips_changes |=
-                changed.removed.contains(&me) && entry.id.index > recovered.hard_state.commit;
-            if skips_changes {
-                entry.payload = Payload::Blank;
-            } else {
-                membership = changed;
-            }
-        }
-    }
-    let mut last = entries.last().map_or(recovered.base, |entry| entry.id);
-    last.term = Term(recovered.hard_state.term.0 + 1);
-    for change in changes_to_be_alone(me, &membership)? {
-        last.index = last.index.next();
-        entries.push(Entry {
-            id: last,
-            payload: Payload::ConfChange(change),
-        });
-    }
-    let mut identity = recovered.identity;
-    identity.lineage = lineage;
-    let hard_state = HardState {
-        term: last.term,
-        vote: None,
-        commit: last.index,
-        // The history that this disk has forgotten ends with the old lineage.
-        is_rolled_back: false,
-        ..recovered.hard_state
-    };
-    Ok(RecoveredState {
-        identity,
-        hard_state,
-        entries,
-        repair_until: None,
-        ..recovered
-    })
-}
-
 /// Returns false if the log or the applied `membership` leave no place for this member.
 pub(crate) fn can_continue_alone(log: &RecoveredState, membership: &Membership) -> bool {
-    continue_alone(log.clone(), 0, membership.clone()).is_ok()
+    continue_alone(log.clone(), 0, membership.clone()).is_some()
 }
 
 /// Returns the commands that give a member that continues alone the name and the URLs in `config`. They
@@ -196,34 +143,6 @@ pub(crate) fn append_committed(
         });
     }
     Ok(alone)
-}
-
-/// Returns the membership changes after which `me` is the only member.
-fn changes_to_be_alone(
-    me: MemberId,
-    membership: &Membership,
-) -> Result<Vec<ConfChange>, StartError> {
-    let mut membership = membership.clone();
-    let mut changes = Vec::new();
-    if membership.is_joint() {
-        let stays = membership.voters.contains(&me) || membership.learners_next.contains(&me);
-        if membership.outgoing.contains(&me) && !stays {
-            changes.push(ConfChange::Promote { id: me });
-        }
-        changes.push(ConfChange::LeaveJoint);
-        for change in &changes {
-            membership.apply_conf_change(membership.index, change);
-        }
-    }
-    if !membership.contains(me) {
-        return Err(StartError::NotMember(me));
-    }
-    if !membership.is_voter(me) {
-        changes.push(ConfChange::Promote { id: me });
-    }
-    let others = membership.members().filter(|id| *id != me);
-    changes.extend(others.map(|id| ConfChange::Remove { id }));
-    Ok(changes)
 }
 
 #[cfg(test)]

@@ -17,14 +17,12 @@ use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{Fs, RealFs, path_error, small};
 use raftery_raft::MemberId;
 use raftery_state::{ApplyOptions, StateError};
-use raftery_wal::{RecoveredState, Wal};
+use raftery_wal::{RecoveredState, Wal, continue_alone};
 use tracing::{error, warn};
 
 use crate::data::identity::random_recovered_lineage;
 use crate::data::last_recovery;
-use crate::data::new_lineage::{
-    address_commands, append_committed, continue_alone, ending_commands,
-};
+use crate::data::new_lineage::{address_commands, append_committed, ending_commands};
 use crate::data::reserve::release_reserve;
 use crate::data::state_lock::State;
 use crate::data::volume::wal_dir;
@@ -116,7 +114,7 @@ pub(crate) fn recover_if_requested(
         }
         let lineage = random_recovered_lineage()?;
         match continue_alone(log.clone(), lineage, state.cluster.membership.clone()) {
-            Ok(alone) => {
+            Some(alone) => {
                 log = append_committed(alone, commands).map_err(StateError::from)?;
                 wal = wal.replace(&log).map_err(StartError::Wal)?;
                 last_recovery::note(config, bump.try_into().map_or(0, u64::from_le_bytes));
@@ -126,7 +124,7 @@ pub(crate) fn recover_if_requested(
                     "recovered: this member continues alone, under a new lineage"
                 );
             }
-            Err(_) => error!("cannot recover: this member was removed from its cluster"),
+            None => error!("cannot recover: this member was removed from its cluster"),
         }
     }
     apply_committed(&log, state)?;

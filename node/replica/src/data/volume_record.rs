@@ -62,11 +62,16 @@ impl VolumeRecord {
         born_unix_ns != 0 && self.born_unix_ns != 0 && self.born_unix_ns != born_unix_ns
     }
 
-    /// Writes the file whenever the record changes.
-    pub(crate) async fn store_changes(mut record: watch::Receiver<Self>, data_dir: PathBuf) {
+    /// Writes the file whenever the record changes, and then publishes its contents in `durable`.
+    pub(crate) async fn store_changes(
+        mut record: watch::Receiver<Self>,
+        durable: watch::Sender<Self>,
+        data_dir: PathBuf,
+    ) {
         let mut has_failed = false;
         while record.changed().await.is_ok() {
-            let bytes = record.borrow_and_update().encode_to_vec();
+            let contents = record.borrow_and_update().clone();
+            let bytes = contents.encode_to_vec();
             let path = data_dir.join(VOLUME_RECORD_FILE);
             let write = tokio::task::spawn_blocking(move || small::replace(&RealFs, &path, &bytes));
             if let Ok(Err(error)) = write.await {
@@ -75,6 +80,8 @@ impl VolumeRecord {
                 }
                 tokio::time::sleep(RETRY_AFTER).await;
                 record.mark_changed();
+            } else {
+                durable.send_replace(contents);
             }
         }
     }

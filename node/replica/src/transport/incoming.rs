@@ -117,6 +117,9 @@ impl PeerStreams {
         }
         let caller = self.gate.admit(from, remote)?;
         self.check_version(&hello)?;
+        if self.shared.last_index().0 == 0 {
+            self.witness.adopt(&hello.introductions).await;
+        }
         let stream = StreamId {
             number: self.next_stream.fetch_add(1, Ordering::Relaxed),
             superseded: CancellationToken::new(),

@@ -433,6 +433,7 @@ impl PeerTask {
             cluster_version_max: self.me.cluster_version_max.0,
             start: self.me.boot.id,
             statements: self.witness.statements(self.id, &self.shared),
+            introductions: self.witness.introductions(&self.me, &self.shared),
             peer_url: (own.and_then(|it| it.peer_urls.into_iter().next())).unwrap_or_default(),
         }
     }

@@ -5,9 +5,10 @@
 //! such a statement, so it counts even from a caller that a restored member has never heard of.
 //!
 //! Peers keep the statements in memory. They store only one after each change of the membership: a copy from before that
-//! change could otherwise form a quorum of its own once they have been restarted.
+//! change could otherwise form a quorum of its own once they have been restarted. A new member stores the statements
+//! of its first callers before it takes any entry, so it can prove the restore of a member that it has never met.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 
 use raftery_driver::{OwnStatement, Stamp};
@@ -31,15 +32,21 @@ const RETURNED_MAX: usize = 2;
 pub(crate) struct Witness {
     latest: Mutex<BTreeMap<MemberId, Held>>,
     record: watch::Sender<VolumeRecord>,
+    /// The contents of the record's file.
+    durable: watch::Receiver<VolumeRecord>,
     /// The peer URLs of the callers that have proven a restore of this member.
     urls: Mutex<BTreeMap<MemberId, String>>,
 }
 
 impl Witness {
-    pub(crate) fn new(record: watch::Sender<VolumeRecord>) -> Self {
+    pub(crate) fn new(
+        record: watch::Sender<VolumeRecord>,
+        durable: watch::Receiver<VolumeRecord>,
+    ) -> Self {
         Self {
             latest: Mutex::default(),
             record,
+            durable,
             urls: Mutex::default(),
         }
     }
@@ -52,11 +59,44 @@ impl Witness {
             *known = held;
         }
         let worth = |it: &Held| (it.index >= membership.0).then_some(it.stamp.is_some());
+        self.store_if(peer.0, held, |stored| worth(&held) > stored.and_then(worth));
+    }
+
+    /// Returns the statements for a handshake.
+    pub(super) fn introductions(
+        &self,
+        me: &LocalMember,
+        shared: &SharedStatus,
+    ) -> HashMap<u64, Held> {
+        if shared.divergence().is_some() {
+            return HashMap::new();
+        }
+        let stored = self.record.borrow().statements.clone();
+        HashMap::from_iter(
+            stored
+                .into_iter()
+                .chain([(me.id.0, sign(me, shared.held()))]),
+        )
+    }
+
+    /// Stores a caller's result of [`Witness::introductions`], and waits until it is durable.
+    pub(super) async fn adopt(&self, introductions: &HashMap<u64, Held>) {
+        for (id, held) in introductions.iter().take(STORED_MAX + 1) {
+            self.store_if(*id, *held, |stored| {
+                stored.is_none_or(|it| it.index < held.index)
+            });
+        }
+        let mut durable = self.durable.clone();
+        // An error means that the member is stopping.
+        let _ = durable.wait_for(|it| *it == *self.record.borrow()).await;
+    }
+
+    fn store_if(&self, id: u64, held: Held, replaces: impl FnOnce(Option<&Held>) -> bool) {
         self.record.send_if_modified(|record| {
             let stored = &mut record.statements;
-            let is_better = worth(&held) > stored.get(&peer.0).and_then(worth);
+            let is_better = replaces(stored.get(&id));
             if is_better {
-                stored.insert(peer.0, held);
+                stored.insert(id, held);
             }
             if stored.len() > STORED_MAX {
                 let oldest = stored.iter().min_by_key(|(_, it)| it.index);
@@ -140,7 +180,7 @@ mod tests {
     #[test]
     fn one_statement_is_stored_for_each_membership() {
         let (record, mut changes) = watch::channel(VolumeRecord::default());
-        let (witness, peer) = (Witness::new(record), MemberId(1));
+        let (witness, peer) = (Witness::new(record, changes.clone()), MemberId(1));
         for (index, membership, is_stored) in [
             (5, 1, true),
             (9, 1, false),
@@ -158,5 +198,24 @@ mod tests {
         let statements = witness.statements(peer, &SharedStatus::default());
         let indexes = Vec::from_iter(statements.iter().map(|it| it.index));
         assert_eq!(indexes, [20, 12]);
+    }
+
+    #[tokio::test]
+    async fn adopted_statements_are_durable_before_a_stream_begins() {
+        let (record, changes) = watch::channel(VolumeRecord::default());
+        let (written, durable) = watch::channel(VolumeRecord::default());
+        let witness = Witness::new(record, durable);
+        let held = |index| Held {
+            index,
+            ..Held::default()
+        };
+        let first = HashMap::from([(1, held(7)), (2, held(3))]);
+        let mut adoption = std::pin::pin!(witness.adopt(&first));
+        assert!(futures::poll!(&mut adoption).is_pending());
+        written.send_replace(changes.borrow().clone());
+        adoption.await;
+        witness.adopt(&HashMap::from([(1, held(5))])).await;
+        let statements = witness.statements(MemberId(1), &SharedStatus::default());
+        assert_eq!(statements, [held(7)]);
     }
 }

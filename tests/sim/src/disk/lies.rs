@@ -1,12 +1,13 @@
-//! Volume snapshots, and bit rot in the store.
+//! Volume snapshots, forced recoveries, and bit rot in the store.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use fastrand::Rng;
 use raftery_fs::Fs;
+use raftery_wal::{RecoveredState, continue_alone};
 
-use super::Disk;
+use super::{Disk, DiskError, contents};
 use crate::expected_disk::ExpectedDisk;
 
 const STORE_DIR: &str = "/store";
@@ -26,6 +27,26 @@ impl Disk {
             expected: ExpectedDisk::default(),
             ..*self
         }
+    }
+
+    /// Rewrites the log of a member that is down, as a forced recovery does. Returns false if it refuses the member.
+    pub(crate) fn continue_alone(&mut self) -> Result<bool, DiskError> {
+        let found = self.open()?.recovered;
+        let wal = self.wal.take().expect("it was just opened");
+        let log = RecoveredState {
+            identity: wal.identity(),
+            hard_state: found.hard_state,
+            base: found.base,
+            entries: found.entries,
+            repair_until: found.repair_until,
+            torn_tail: None,
+        };
+        let Some(alone) = continue_alone(log, wal.identity().lineage + 1, found.membership) else {
+            return Ok(false);
+        };
+        wal.replace(&alone)?;
+        self.expected.durable = contents(alone.hard_state, alone.base, &alone.entries);
+        Ok(true)
     }
 
     /// Flips so many bits of one byte, where the store contains `bytes`, or anywhere if they are empty. Returns the file.

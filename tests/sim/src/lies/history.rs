@@ -102,6 +102,11 @@ impl Histories {
         (history, continuation)
     }
 
+    /// A forced recovery skips the survivor's own removal, so the later writes in its log continue another history.
+    pub(super) fn begin_lineage(&mut self) {
+        self.writes.clear();
+    }
+
     pub(super) fn end(&self, history: History) -> LogId {
         self.nodes[history.0].entry.id
     }

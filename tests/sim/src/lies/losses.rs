@@ -57,10 +57,9 @@ impl Cluster<'_> {
         let is_witness = volume.was_restored && !histories.contains(volume.committed, theirs.seen);
         let newer =
             histories.last_acknowledged(histories.common(theirs.committed, volume.replaced));
-        // A member without peers takes no stranger's word, so it needs the statement.
-        let can_convince =
-            is_witness || histories.membership(volume.committed).members().count() != 1;
-        if can_convince && !histories.contains(volume.committed, newer) && !self.is_cut(at, peer) {
+        // A member without peers takes no stranger's word, so every later member must have its statement.
+        let is_alone = histories.membership(volume.committed).members().count() == 1;
+        if !histories.contains(volume.committed, newer) && !self.is_cut(at, peer) {
             let process = self.members[at].process();
             if !process.links[peer].is_wanted {
                 self.tally.count(Occurrence::ReachedByUnknown);
@@ -70,7 +69,7 @@ impl Cluster<'_> {
                 peer_process: theirs.process,
                 since: self.now,
                 newer,
-                is_witness,
+                is_witness: is_witness || is_alone,
                 stale_response: None,
             });
         }
@@ -125,11 +124,7 @@ impl Cluster<'_> {
     /// Returns true while the member lacks the data of a peer that still runs, and nobody reports that.
     fn is_open_question(&self, at: usize, contact: &Contact) -> bool {
         let peer = self.members[contact.peer].live();
-        // A peer stops calling a member that was removed, and only a proof convinces that one at once.
-        let is_calling = |it: &Process| {
-            contact.is_witness || !it.node.driver.raft().membership().removed.contains(&id(at))
-        };
-        peer.is_some_and(|it| it.number == contact.peer_process && is_calling(it))
+        peer.is_some_and(|it| it.number == contact.peer_process)
             && !(self.histories).contains(self.members[at].volume.committed, contact.newer)
             && !self.is_loss_reported()
             && !self.was_given_up(contact.newer)

@@ -72,6 +72,16 @@ impl Default for Promises {
 }
 
 impl Promises {
+    /// The new lineage must behave like a cluster that was never restored.
+    pub(super) fn after_forced_recovery(kept: History, before: &Self) -> Self {
+        Self {
+            must_keep: Some(kept),
+            restored_term: before.restored_term,
+            unmarked_term: before.unmarked_term,
+            ..Self::default()
+        }
+    }
+
     /// Returns false if histories may have forked in terms that began before cluster version 8. A member can't tell
     /// all of those apart.
     pub(super) fn can_compare(&self) -> bool {

@@ -53,6 +53,12 @@ impl Cluster<'_> {
     pub(super) fn accept(&mut self, from: usize, to: usize, stream: u64) -> Checked<Welcome> {
         let caller = self.members[from].process();
         let hello = caller.handshakes.hello(&caller.node.driver);
+        let introductions = caller.handshakes.introductions(&caller.node.driver);
+        let peer = self.members[to].process();
+        if peer.node.driver.raft().last_index().0 == 0 {
+            peer.handshakes.adopt(introductions);
+            self.store_record(to);
+        }
         let response = self.input(to, Input::StreamOpened(id(from), stream))?;
         let peer = self.members[to].process();
         Ok(peer.handshakes.welcome(&peer.node.driver, hello, &response))

@@ -10,11 +10,11 @@ use super::member::Process;
 use super::properties::require;
 use super::{Checked, Cluster, Occurrence, id, number};
 
-const WAITS_END: &str = "every wait ends";
+pub(super) const WAITS_END: &str = "every wait ends";
 const VOTES_RETURN: &str = "every member that is not quarantined votes again";
 
 /// The members must agree within this time after all faults have ended.
-const RECOVERY_MAX: Duration = Duration::from_secs(20);
+pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(20);
 /// If no majority can elect a leader, they are watched for this time. It includes their wait for each other.
 const STANDSTILL_TIME: Duration = Duration::from_secs(3);
 
@@ -269,7 +269,7 @@ impl Cluster<'_> {
         })
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let members = self
             .participants()
             .into_iter()

@@ -43,7 +43,6 @@ impl Cluster<'_> {
         if self.has_changes && self.rng.u8(0..6) == 0 {
             return self.run_without_restore();
         }
-        let mut agree = true;
         for round in 0..self.rng.u8(1..=3) {
             self.run_with_faults()?;
             // Later rounds may restore copies of an abandoned history, for which less is promised.
@@ -56,10 +55,9 @@ impl Cluster<'_> {
                 6 => self.restore_all_holders()?,
                 _ => self.repeat_a_term()?,
             }
-            agree = self.recover()?;
-            if !agree {
+            if !self.recover()? {
                 self.tally.count(Occurrence::LeftToPeople);
-                break;
+                return self.force_recovery();
             }
             self.tally.count(Occurrence::Recovered);
         }
@@ -68,7 +66,7 @@ impl Cluster<'_> {
         }
         if self.rng.u8(0..3) == 0 {
             self.run_with_rot()?;
-        } else if agree {
+        } else {
             self.run_with_exits()?;
         }
         Ok(())

@@ -17,6 +17,8 @@ const STORY_ENDS_WELL: &str = "the story ends as it should";
 pub enum Story {
     /// The volume of a sole member is restored after the cluster has grown to three.
     SoleMemberAfterGrowth,
+    /// The same happens before any new member has had an answer to a ping.
+    SoleMemberRightAfterGrowth,
     /// Two of three volumes are restored from before the third member was replaced.
     PairBeforeReplacement,
     /// One volume is restored from before a replacement, and the new member's from after it.
@@ -30,10 +32,9 @@ pub enum Story {
 impl Cluster<'_> {
     pub(super) fn tell(&mut self, story: Story) -> Checked {
         self.has_changes = true;
-        self.bootstrap(if story == Story::SoleMemberAfterGrowth {
-            1
-        } else {
-            3
+        self.bootstrap(match story {
+            Story::SoleMemberAfterGrowth | Story::SoleMemberRightAfterGrowth => 1,
+            _ => 3,
         })?;
         self.raise_version(ClusterVersion::HIGHEST)?;
         self.work_under(0)?;
@@ -43,6 +44,14 @@ impl Cluster<'_> {
                 self.add_voter()?;
                 self.add_voter()?;
                 self.roll_back(&[0], Restore::InPlace)?;
+            }
+            Story::SoleMemberRightAfterGrowth => {
+                self.add_voter()?;
+                self.add_voter()?;
+                self.crash(0);
+                self.restore_as(&[0], Restore::InPlace);
+                self.run_for(1_000, 1_500)?;
+                self.start_restored(0)?;
             }
             Story::PairBeforeReplacement => {
                 self.replace(2)?;
@@ -90,7 +99,7 @@ impl Cluster<'_> {
         self.add_voter()
     }
 
-    fn add_voter(&mut self) -> Checked {
+    pub(super) fn add_voter(&mut self) -> Checked {
         let at = self.add_learner()?;
         self.promote(at.ok_or((PROGRESS, "the cluster adds no member".to_owned()))?)
     }

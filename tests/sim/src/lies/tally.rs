@@ -64,6 +64,7 @@ occurrences! {
     VoteRegainedWithoutLeader: "members that regained their vote while nobody led",
     Recovered: "clusters that served again after a restore",
     LeftToPeople: "clusters in which no majority could elect a leader after a restore",
+    ForcedRecovery: "waits that a forced recovery ended",
     RotInCurrentValue: "flipped bits in current values",
     RotInOldValue: "flipped bits in overwritten or compacted values",
     RotAnywhere: "flipped bits anywhere in a store",

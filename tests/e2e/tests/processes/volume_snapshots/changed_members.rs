@@ -2,18 +2,24 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use raftery_e2e::bare::Cluster;
+use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::wait;
 
 use super::{
     QUARANTINED, Restore, TIMEOUT, check_owner, kill_and_restore, owner, set_owner, started_as,
-    take_snapshot, wait_until_witnessed,
+    take_snapshot, wait_until_pinged, wait_until_witnessed,
 };
 use crate::rollback::wait_until_readmitted;
 
 /// Adds a voter through the first member.
 async fn add_voter(cluster: &mut Cluster, others: &[usize]) -> Result<()> {
+    let new = add_member(cluster, others, "--learner=false").await?;
+    cluster.nodes[new].serves(TIMEOUT).await.map(drop)
+}
+
+/// Adds and starts a member, and returns its place.
+async fn add_member(cluster: &mut Cluster, others: &[usize], role: &str) -> Result<usize> {
     let urls = Vec::from_iter(others.iter().map(|at| cluster.nodes[*at].client_url()));
     let etcdctl =
         raftery_e2e::etcd::Etcdctl::new(&urls).with_credentials(Some(cluster.pki().user()));
@@ -23,13 +29,20 @@ async fn add_voter(cluster: &mut Cluster, others: &[usize]) -> Result<()> {
     let listed = Vec::from_iter(listed.map(|it| format!("{}={}", it.name, it.peer_url())));
     let node = &mut cluster.nodes[new];
     node.set("initial-cluster", &listed.join(","));
-    let add = ["member", "add", &node.name, "--peer-urls", &node.peer_url()];
+    let add = [
+        "member",
+        "add",
+        &node.name,
+        "--peer-urls",
+        &node.peer_url(),
+        role,
+    ];
     wait::until("the member is added", TIMEOUT, async || {
         etcdctl.run(&add).await
     })
     .await?;
     node.start()?;
-    node.serves(TIMEOUT).await.map(drop)
+    Ok(new)
 }
 
 /// Replaces the third of three members by a fourth one.
@@ -103,6 +116,41 @@ async fn restore_sole_member((how, restarts_peers): (Restore, bool)) -> Result<(
                 .is_none_or(|it| it == "alice")
         );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_never_met_the_restored_one_stops_it() -> Outcome {
+    let (mut cluster, _) = started_as(Cluster::with_tls(1)?).await?;
+    take_snapshot(&mut cluster.nodes[0]).await?;
+    add_voter(&mut cluster, &[0]).await?;
+    add_voter(&mut cluster, &[0, 1]).await?;
+    set_owner(&cluster.nodes[0], "alice", 5).await?;
+    kill_and_restore(&mut cluster.nodes[0], Restore::InPlace)?;
+    check_owner(&cluster.nodes[1], "alice").await?;
+    let late = add_member(&mut cluster, &[0, 1, 2], "--learner").await?;
+    let caught_up = async || {
+        ensure!(
+            cluster.nodes[late]
+                .log()
+                .contains("caught up with the cluster")
+        );
+        Ok(())
+    };
+    wait::until("the learner has the data", TIMEOUT, caught_up).await?;
+    wait_until_pinged(&cluster, 1, late).await?;
+    cluster.nodes[1..].iter_mut().try_for_each(Node::kill)?;
+    for at in [late, 0] {
+        cluster.nodes[at].start()?;
+    }
+    wait::until("it knows of its restore", TIMEOUT, async || {
+        let restored = &cluster.nodes[0];
+        let status = restored.admin()?.status().await?;
+        ensure!(!status.rolled_back.is_empty() || restored.log().contains(QUARANTINED));
+        ensure!(owner(restored).await.is_err(), "it serves old data");
+        Ok(())
+    })
+    .await?;
     Ok(())
 }
 

@@ -74,7 +74,21 @@ async fn copies_wait_for_the_intact_member_or_a_person() -> Outcome {
         cluster.nodes[0].start()?;
         check_owner(&cluster.nodes[0], "old").await
     };
-    tokio::try_join!(returns, by_status, by_log)?;
+    let before_the_report = async {
+        let mut cluster = restore_a_majority(Cluster::new(3)?).await?;
+        cluster.nodes[0].kill()?;
+        cluster.nodes[0].start()?;
+        cluster.nodes[1].kill()?;
+        cluster.nodes[1].start()?;
+        for node in &cluster.nodes[..2] {
+            node.wait_for_status(TIMEOUT).await?;
+        }
+        let urls = cluster.client_urls()[..2].join(",");
+        let printed = shell(&cluster, &format!("raftery accept-loss --endpoint {urls}")).await?;
+        ensure!(printed.contains("Clients can write"), "{printed}");
+        Ok(())
+    };
+    tokio::try_join!(returns, by_status, by_log, before_the_report)?;
     Ok(())
 }
 
