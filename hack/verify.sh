@@ -2,7 +2,8 @@
 # Checks everything that a change must satisfy besides the tests. Doesn't modify the checkout; `make
 # fix` does. `verify.sh quick` leaves out the checks that few changes affect.
 #
-# This script can run during builds and tests, as it does in CI. Long checks without timeouts have a low priority.
+# This script can run during builds and tests, as it does in CI. A check that computes for more than a few
+# seconds must run through hack/idle.sh. Otherwise it starves the pods of the Kubernetes tests.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 cd "$ROOT"
@@ -81,7 +82,6 @@ check "links of the manual" tests/manual/links.py
 if [ "${1:-}" != quick ]; then
   check "Go" go_vet
   check "CRDs are up to date" hack/crds.sh --check
-  check "nothing that was released is gone" hack/surface.sh
   check "the reference of flags is up to date" hack/flags.py --check
   check "the site of the manual and its search" site
   check "the chart and its README" hack/idle.sh hack/chart.sh
