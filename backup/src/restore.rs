@@ -106,7 +106,7 @@ pub async fn preferred<'a>(
     place: &Workplace,
     choice: Choice,
 ) -> Result<&'a Bucket> {
-    let Some(own) = own.filter(|_| !choice.is_named()) else {
+    let Some(own) = own.filter(|it| !choice.is_named() && it.url() != source.url()) else {
         return Ok(source);
     };
     place.wait("Listing the backup");
@@ -117,7 +117,7 @@ pub async fn preferred<'a>(
              its URL for the restore. To restore the other backup, name its history in --history"
         )
     };
-    let ours = own.catalog().await.with_context(advice)?;
+    let ours = list_own(own).await?;
     if ours.histories.is_empty() {
         return Ok(source);
     }
@@ -132,6 +132,37 @@ pub async fn preferred<'a>(
         }
         Preference::Unclear => bail!("{}:\n{theirs}", advice()),
     }
+}
+
+async fn list_own(own: &Bucket) -> Result<Catalog> {
+    own.catalog().await.with_context(|| {
+        format!(
+            "cannot list the cluster's own backup {}, which may have newer data. If it is lost, give the cluster another backup URL",
+            own.url()
+        )
+    })
+}
+
+/// Fails if the cluster's `own` backup continues an earlier restore of the named state.
+async fn ensure_no_leftover(
+    source: &Bucket,
+    catalog: &Catalog,
+    own: &Bucket,
+    choice: Choice,
+) -> Result<()> {
+    let Ok(named) = catalog.choose_for(source.owner(), choice.history, choice.moment) else {
+        return Ok(());
+    };
+    let ours = list_own(own).await?;
+    ensure!(
+        !ours.has_gone_on_from(own.owner(), catalog, named, choice.moment),
+        "the cluster was restored to this state of history {} before, and its backup {} has later writes. To restore \
+         those, remove --time, --revision and --history. To discard them, restore the cluster in place afterwards, or \
+         give it another backup URL",
+        named.id,
+        own.url()
+    );
+    Ok(())
 }
 
 /// Writes a snapshot in etcd's format. `append` gets its bytes, and `out` is returned.
@@ -190,9 +221,10 @@ pub async fn selection_into_file<W: Send + 'static>(
     place.blocking(write).await
 }
 
-/// Imports a backup, or the rest of it. Repeated attempts share `activity`.
+/// Imports a backup, or the rest of it. Repeated attempts share `activity`. `own` is the backup that the cluster will write.
 pub async fn into_cluster(
     bucket: &Bucket,
+    own: Option<&Bucket>,
     place: &Workplace,
     choice: Choice,
     cluster: &Session,
@@ -235,6 +267,9 @@ pub async fn into_cluster(
         if choice.history.is_none() {
             (activity.ensure_ended(&catalog, history, Instant::now())).with_context(failed)?;
         }
+    }
+    if let Some(own) = own.filter(|_| choice.is_named() && begun.is_none()) {
+        ensure_no_leftover(bucket, &catalog, own, choice).await?;
     }
     let send = async |fetched, restored: Restored| {
         let data = outgoing(place, choice, fetched, restored, begun).await?;

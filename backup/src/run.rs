@@ -186,7 +186,7 @@ pub async fn restore_until_done(
         let attempt = async {
             let bucket = restore::preferred(source, own, place, choice).await?;
             let outcome =
-                restore::into_cluster(bucket, place, choice, cluster, &mut activity).await?;
+                restore::into_cluster(bucket, own, place, choice, cluster, &mut activity).await?;
             anyhow::Ok((outcome, bucket.url()))
         };
         let result = attempt.await;

@@ -130,8 +130,10 @@ pub(crate) fn plan(
     };
     let edit = desired.goal.edit_command();
     let hold = |reason, message| BackupPlan::Hold { reason, message };
-    let own = BackupJob::own_backup(&desired.spec)
-        .filter(|_| members.stage == Stage::Importing && in_place.is_none());
+    let is_bootstrap = members.stage == Stage::Importing && in_place.is_none();
+    let witness = BackupJob::witness_of_leftover(&desired.spec).filter(|_| is_bootstrap);
+    let checks_leftover = witness.is_some();
+    let own = witness.or(BackupJob::own_backup(&desired.spec).filter(|_| is_bootstrap));
     let (job, own) = match (job, own.transpose()) {
         (Ok(job), Ok(own)) => (job, own),
         (Err(error), _) | (_, Err(error)) => {
@@ -188,7 +190,11 @@ pub(crate) fn plan(
     let mut order = desired.restore.as_ref().and_then(|it| it.order.clone());
     // The last write needs a process that began after clients were locked out.
     let live_order = order.take_if(|it| is_watched && !it.stores_last_write);
-    let first_image = if job.restores_only_own() { V0_13 } else { V0_7 };
+    let first_image = if job.restores_only_own() || checks_leftover {
+        V0_13
+    } else {
+        V0_7
+    };
     BackupPlan::Run(Box::new(BackupWorkload {
         secret_versions: secret_versions(&job),
         own: own.map(|job| OwnBackup {

@@ -389,8 +389,8 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
     if let Some(restore) = desired.spec.restore() {
         return (own.open && restore.names_a_state()).then_some(
             "time, revision and history of spec.bootstrap.backup have no effect on a cluster \
-             that serves clients: only a new one restores. Remove them, or this manifest restores \
-             that old state after a disaster",
+             that serves clients: only a new one restores. Remove them, or a restore after a \
+             disaster waits until you do",
         );
     }
     if desired.goal.awaits_import {

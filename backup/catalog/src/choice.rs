@@ -146,6 +146,33 @@ impl Catalog {
         }
     }
 
+    /// Returns true if this backup shows that the owner's cluster was restored to this moment of a history in `source`
+    /// before. A manifest that still names the moment would then discard all that the cluster has written since.
+    #[must_use]
+    pub fn has_gone_on_from(
+        &self,
+        owner: Option<&Owner>,
+        source: &Self,
+        named: &History,
+        moment: Moment,
+    ) -> bool {
+        let restored_revision = |it: &History| {
+            let link = (it.parent())
+                .filter(|link| link.bond == Bond::Successor && link.history == named.id);
+            let seed = (it.seed().and_then(|seed| source.source_of(seed)))
+                .filter(|it| it.history.id == named.id);
+            link.map(|it| it.revision).or(seed.map(|it| it.revision))
+        };
+        let revisions = match moment {
+            Moment::Latest => 0..=i64::MAX,
+            Moment::Revision(revision) => revision..=revision,
+            Moment::Time(time) => named.revision_by(time)..=named.revision_after(time),
+        };
+        let own = self.directories().filter(|it| it.owner() == owner);
+        own.filter_map(restored_revision)
+            .any(|it| revisions.contains(&it))
+    }
+
     /// Returns the histories that have different data for an earlier moment.
     fn holders(&self, owner: Option<&Owner>, moment: Moment) -> Vec<&History> {
         let has_it = |it: &&History| it.base_for(moment).is_some();

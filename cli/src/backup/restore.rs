@@ -123,6 +123,7 @@ async fn into_cluster(args: &RestoreArgs, files: &FileArgs, bucket: &Bucket) -> 
             let bucket = restore::preferred(&source, own.as_ref(), &place, choice(args)).await?;
             restore::into_cluster(
                 bucket,
+                own.as_ref(),
                 &place,
                 choice(args),
                 &cluster,

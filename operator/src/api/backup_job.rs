@@ -104,6 +104,12 @@ impl BackupJob {
         Self::run(spec).filter(|own| !own.as_ref().is_ok_and(|own| own.place() == source.place()))
     }
 
+    /// Returns the job of `spec.backup` if the restore names a state. That backup shows whether the name is a leftover.
+    pub(crate) fn witness_of_leftover(spec: &RaftClusterSpec) -> Option<Result<Self, InvalidSpec>> {
+        spec.restore().filter(|it| it.names_a_state())?;
+        Self::run(spec)
+    }
+
     pub(crate) fn is_restore(&self) -> bool {
         matches!(self.task, BackupTask::Restore { .. })
     }

@@ -842,13 +842,13 @@ async fn a_restore_from_elsewhere_also_gets_the_own_backup() {
         "corrected credentials restart the pod"
     );
 
-    for (revision, own) in [(json!(5), Value::Null), (Value::Null, json!(URL))] {
+    for revision in [json!(5), Value::Null] {
         world.api.patch(
             DEMO,
             &json!({"spec": {"bootstrap": {"backup": {"revision": revision}}}}),
         );
         run(&mut world, &model, None).await;
-        assert_eq!(variable(&world, "RAFTERY_BACKUP_OWN_URL"), own);
+        assert_eq!(variable(&world, "RAFTERY_BACKUP_OWN_URL"), URL);
     }
 
     (0..2).for_each(|_| model.import_half());

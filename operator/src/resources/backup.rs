@@ -78,7 +78,7 @@ pub(crate) struct BackupWorkload {
     pub(crate) is_stopped: bool,
 }
 
-/// `spec.backup`, for a restore from another place; see [`BackupJob::own_backup`].
+/// `spec.backup`, for a restore from another place or of a named state; see [`BackupJob::own_backup`].
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct OwnBackup {
     pub(crate) job: BackupJob,

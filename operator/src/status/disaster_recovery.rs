@@ -33,7 +33,7 @@ pub(super) fn condition(desired: &DesiredCluster) -> Option<ConditionValue> {
         AfterDisaster::RestoresOldState => ConditionValue::no(
             "WouldRestoreOldData",
             then(
-                "it restores an old state. Once the cluster serves clients, remove time, revision \
+                "it waits, because it names an old state. Once the cluster serves clients, remove time, revision \
                  and history from spec.bootstrap.backup.",
             ),
         ),

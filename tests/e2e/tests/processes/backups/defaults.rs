@@ -84,7 +84,11 @@ async fn an_encrypted_backup_continues_in_plaintext_only_by_choice() -> Outcome 
     runner.stop().await?;
 
     backup.key_file = key;
-    backup.follow(&new, &[QUICK]).await?.until_current().await?;
+    let runner = backup.follow(&new, &[QUICK]).await?;
+    put(&new, 6..7).await?;
+    runner.until_current().await?;
+    let (listing, _) = backup.run("list", None, &[]).await?;
+    assert!(listing.contains("partly"), "{listing}");
     Ok(())
 }
 

@@ -14,6 +14,8 @@ use super::{BUMP, QUICK, TIMEOUT, assert_refused, back_up, put, single, waiting}
 use crate::snapshots::etcds::Etcd;
 use crate::snapshots::history::compact;
 
+const LEFTOVER: &str = "was restored to this state";
+
 const SHORT_LIVED: [&str; 3] = [QUICK, "--retention=1s", "--base-interval=1s"];
 
 pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -257,12 +259,35 @@ async fn a_clones_own_backup_beats_its_source() -> Outcome {
         State::of_cluster(&again).await?,
         State::of_cluster(&clone).await?
     );
+    let repeated = format!("--revision={revision}");
+    assert_refused(source.restore_into(&named, &[&repeated]).await, &[LEFTOVER]);
+    let other = format!("--revision={}", revision + 1);
     assert_eq!(
-        source
-            .restore_into(&named, &[&format!("--revision={revision}")])
-            .await?
-            .revision,
-        revision
+        source.restore_into(&named, &[&other]).await?.revision,
+        revision + 1
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leftover_target_does_not_discard_later_writes() -> Outcome {
+    let (original, restored, again) = tokio::try_join!(single(), waiting(), waiting())?;
+    let mut backup = Backup::in_directory()?;
+    (backup.variables).push(("RAFTERY_BACKUP_OWN_URL", backup.url.clone()));
+    back_up(&backup, &original, 0..3).await?;
+    let time = format!("--time={}", backup.restore(&[]).await?.0.time);
+    back_up(&backup, &original, 3..6).await?;
+    let first = backup.restore_into(&restored, &[&time]).await?;
+    back_up(&backup, &restored, 10..13).await?;
+
+    let revision = format!("--revision={}", first.revision);
+    for leftover in [time, revision, format!("--history={}", first.history)] {
+        assert_refused(backup.restore_into(&again, &[&leftover]).await, &[LEFTOVER]);
+    }
+    backup.restore_into(&again, &[]).await?;
+    assert_eq!(
+        State::of_cluster(&again).await?,
+        State::of_cluster(&restored).await?
     );
     Ok(())
 }

@@ -193,5 +193,11 @@ async fn only_an_empty_prefix_starts_an_empty_cluster() -> Outcome {
     start(&backup).await?;
     assert_eq!(State::of_cluster(&target).await?, State::default());
     assert_eq!(put(&target, 0..1).await?, 2);
+
+    (backup.variables).push(("AWS_SSE_KMS_KEY_ID", "key".to_owned()));
+    assert_refused(
+        backup.run("run", Some(&target), &[]).await,
+        &["would not be encrypted"],
+    );
     Ok(())
 }

@@ -113,6 +113,17 @@ async fn an_import_continues_after_importer_and_members_are_killed() -> Outcome 
     first.kill()?;
     check_serves_nobody(&slow.cluster.nodes[leader]).await?;
 
+    // The default would bump the revision, which the begun import cannot do any more.
+    let mut bumping = super::isolated(&raftery_e2e::environment::raftery()?);
+    bumping.arg("import").arg(&slow.file);
+    let output =
+        (bumping.args(["--endpoint", &slow.cluster.nodes[leader].client_url()])).output()?;
+    let refusal = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && refusal.contains("add --keep-revision"),
+        "{refusal}"
+    );
+
     let mut second = Process::start("the second importer", &command, &log)?;
     slow.kill_members().await?;
     assert!(second.ended(TIMEOUT).await?.success());
