@@ -183,19 +183,10 @@ impl Bucket {
         error.is::<Locked>()
     }
 
-    /// Removes what interrupted uploads have left in a history, as far as the store and the rights allow, and
-    /// returns their number. Leaves those that have advanced within `idle_for`. In an object store, only a
-    /// whole part counts as an advance.
-    pub async fn remove_unfinished(&self, history: HistoryId, idle_for: Duration) -> Result<u64> {
-        self.remove_abandoned(Some(history), idle_for).await
-    }
-
-    /// Removes all unfinished uploads, also those of a history that has no object yet.
-    pub async fn remove_all_unfinished(&self) -> Result<u64> {
-        self.remove_abandoned(None, Duration::ZERO).await
-    }
-
-    async fn remove_abandoned(
+    /// Removes what interrupted uploads have left, as far as the store and the rights allow, and returns their number.
+    /// Without a `history`, this includes histories that have no object yet. Leaves the uploads that have advanced
+    /// within `idle_for`. In an object store, only a whole part counts as an advance.
+    pub async fn remove_unfinished(
         &self,
         history: Option<HistoryId>,
         idle_for: Duration,

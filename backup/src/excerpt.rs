@@ -52,7 +52,7 @@ pub async fn write(
         let named = query.history()?;
         let line = match named {
             Some(_) => vec![Ancestor {
-                history: catalog.choose(named, Moment::Latest)?,
+                history: catalog.choose(None, named, Moment::Latest)?,
                 last_revision: i64::MAX,
             }],
             None => catalog.ancestry(&query.cluster())?,

@@ -6,12 +6,12 @@
 //!                                └──> moving ──> a cluster that imports
 //! ```
 //!
-//! [`name`] and `format` describe the objects. The futures of this crate stay on one thread; work that blocks
+//! `name` and `format` describe the objects. The futures of this crate stay on one thread; work that blocks
 //! gets a thread of its own.
 
 mod base;
 mod bucket;
-pub mod client;
+mod client;
 mod downloads;
 pub mod excerpt;
 mod fault;
@@ -19,7 +19,7 @@ mod format;
 mod keys;
 mod listing;
 pub mod moving;
-pub mod name;
+mod name;
 mod replay;
 pub mod restore;
 pub mod run;

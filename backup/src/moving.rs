@@ -22,7 +22,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use raftery_client::TlsFiles;
+use raftery_client::{Endpoint, Endpoints, Members, Session, TlsFiles};
 use raftery_proto::etcdserverpb::AlarmType;
 use raftery_proto::imports::MoveState;
 use raftery_proto::imports::move_state::Phase;
@@ -33,7 +33,7 @@ pub use self::checks::{Findings, check};
 use self::fence::Fence;
 use self::silence::Silence;
 use self::target::Target;
-use crate::client::{Endpoint, Endpoints, Members, Reads, Session};
+use crate::client::Reads;
 use crate::workplace::Workplace;
 
 const SEALED_ADVICE: &str = "The target has all data, but does not serve clients yet. Stop all members of etcd and \

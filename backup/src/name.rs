@@ -1,7 +1,7 @@
 //! The names of a backup's objects, and the times and stamps that go into them.
 
 use jiff::Timestamp;
-pub use raftery_catalog::name::{AuthStamp, HistoryId, Kind, Name};
+pub(crate) use raftery_catalog::name::{AuthStamp, HistoryId, Kind, Name};
 use raftery_proto::imports::Users;
 
 pub(crate) fn stamp_of(users: &Users) -> AuthStamp {

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
-use raftery_client::Selection;
+use raftery_client::{Selection, Session};
 use raftery_proto::imports::Source;
 use raftery_proto::imports::move_state::Phase;
 use serde::Serialize;
@@ -17,7 +17,6 @@ pub use self::activity::Activity;
 use self::sending::{OtherData, Outgoing, open_empty};
 use crate::bucket::Bucket;
 use crate::catalog::{Catalog, History, Moment, Object, Preference};
-use crate::client::Session;
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
 use crate::replay::{Fetched, Written, fetch};
@@ -150,7 +149,7 @@ async fn ensure_no_leftover(
     own: &Bucket,
     choice: Choice,
 ) -> Result<()> {
-    let Ok(named) = catalog.choose_for(source.owner(), choice.history, choice.moment) else {
+    let Ok(named) = catalog.choose(source.owner(), choice.history, choice.moment) else {
         return Ok(());
     };
     let ours = list_own(own).await?;
@@ -166,18 +165,8 @@ async fn ensure_no_leftover(
 }
 
 /// Writes a snapshot in etcd's format. `append` gets its bytes, and `out` is returned.
+/// With a selection, the snapshot has only those keys and their leases, and no users.
 pub async fn into_file<W: Send + 'static>(
-    bucket: &Bucket,
-    place: &Workplace,
-    choice: Choice,
-    out: W,
-    append: fn(&mut W, &[u8]) -> Result<()>,
-) -> Result<(Restored, W)> {
-    selection_into_file(bucket, place, choice, None, out, append).await
-}
-
-/// Like [`into_file`]. With a selection, the snapshot has only those keys and their leases, and no users.
-pub async fn selection_into_file<W: Send + 'static>(
     bucket: &Bucket,
     place: &Workplace,
     choice: Choice,
@@ -344,7 +333,7 @@ async fn read_choice<T>(
             .retain(|it| !matches!(it.name.kind, Kind::Mismatch { .. }));
     }
     let history = usable
-        .choose_for(bucket.owner(), choice.history, choice.moment)
+        .choose(bucket.owner(), choice.history, choice.moment)
         .with_context(failed)?;
     let moment = match choice.moment {
         Moment::Latest => {
@@ -354,7 +343,7 @@ async fn read_choice<T>(
     };
     // The source may have begun another history since the import began.
     let history = match begun.is_some() && history.base_for(moment).is_none() {
-        true => (usable.choose_for(bucket.owner(), choice.history, moment)).unwrap_or(history),
+        true => (usable.choose(bucket.owner(), choice.history, moment)).unwrap_or(history),
         false => history,
     };
     note_origin(bucket, place, catalog, history, choice);

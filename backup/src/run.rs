@@ -31,6 +31,7 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use raftery_client::Session;
 use raftery_status::BackupPhase;
 use tokio::time::{sleep, timeout};
 
@@ -44,7 +45,7 @@ use self::proofs::prove_restore;
 use self::recording::{Job, Recording, random};
 use self::uploader::Uploader;
 use crate::bucket::Bucket;
-use crate::client::{Reads, Session};
+use crate::client::Reads;
 use crate::restore::{self, Activity, Choice, Outcome};
 use crate::workplace::Workplace;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use http::{Method, Uri};
-use raftery_backup::name::HistoryId;
+use raftery_backup::catalog::name::HistoryId;
 use raftery_backup::{Bucket, IfAbsent, Keys};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -36,7 +36,7 @@ async fn only_idle_files_of_the_history_are_removed() -> Result<()> {
     }
     let url = root.path().display().to_string();
     let bucket = Bucket::open(&url, Keys::default(), IfAbsent::Fail)?;
-    assert_eq!(bucket.remove_unfinished(history(1), HOUR).await?, 1);
+    assert_eq!(bucket.remove_unfinished(Some(history(1)), HOUR).await?, 1);
     let stay = Vec::from_iter(paths.iter().map(|it| it.exists()));
     assert_eq!(stay, [false, true, true, true]);
     Ok(())
@@ -79,7 +79,7 @@ async fn an_upload_is_idle_by_the_clock_of_the_store() -> Result<()> {
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let bucket = Bucket::open_with("s3://b", Keys::default(), IfAbsent::Fail, variables.into())?;
-    assert_eq!(bucket.remove_unfinished(history(1), HOUR).await?, 1);
+    assert_eq!(bucket.remove_unfinished(Some(history(1)), HOUR).await?, 1);
     assert_eq!(Vec::from_iter(aborted.try_iter()), ["10"]);
     Ok(())
 }

@@ -63,6 +63,5 @@ pub(crate) fn at_endpoints(
         user: login::name_to_type(user.as_ref()),
     };
     let cluster = EndpointCluster::new(urls.join(", "), urls, node.files(), user, backup_status)?;
-    let cluster = cluster.skipping_verification(node.insecure_skip_tls_verify);
     Ok(Rc::new(cluster.with_invocation(invocation)))
 }

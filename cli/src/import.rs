@@ -84,7 +84,7 @@ async fn import(
         }
     };
     let take = |step| cluster.import_step_noting(step, |text| progress.note(text));
-    let sent = raftery_import::send(&prepared, take, on_progress).await;
+    let sent = raftery_import::send(&prepared, u64::MAX, take, on_progress).await;
     let last = sent.map_err(|error| match error {
         SendError::Refused(_) => anyhow!("{} refused it: {error}", cluster.member_name()),
         SendError::File(_) | SendError::Stalled(_) => error.into(),

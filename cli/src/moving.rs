@@ -107,11 +107,13 @@ fn plan(args: &MoveArgs) -> Result<Plan> {
         cacert: args.from_cacert.clone(),
         cert: args.from_cert.clone(),
         key: args.from_key.clone(),
+        skips_verification: false,
     };
     let to = TlsFiles {
         cacert: args.to_cacert.clone().or(from.cacert.clone()),
         cert: args.to_cert.clone().or(from.cert.clone()),
         key: args.to_key.clone().or(from.key.clone()),
+        skips_verification: false,
     };
     let source = match args.from[..] {
         [] => Vec::new(),

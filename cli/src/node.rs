@@ -10,7 +10,6 @@ use serde::Deserialize;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::renamed;
 use crate::target::Addresses;
 
 /// The most ledger batches that one request asks for. They take a few MB.
@@ -115,7 +114,8 @@ async fn connect(members: &Addresses, member: usize) -> Result<(HttpConnection, 
         let greeting = async {
             let mut connection = HttpConnection::open(stream, to).await?;
             let body = connection.get("/ledger?last=0").await?;
-            let greeting = renamed::parse_page(&body).and_then(|_| serde_json::from_slice(&body));
+            let greeting = serde_json::from_slice::<LedgerPage>(&body)
+                .and_then(|_| serde_json::from_slice(&body));
             Ok((connection, greeting.context(UNREADABLE)?))
         };
         within(GREETING_TIMEOUT, greeting).await
@@ -128,7 +128,7 @@ async fn connect(members: &Addresses, member: usize) -> Result<(HttpConnection, 
 
 pub(crate) async fn get_page(connection: &mut HttpConnection, query: &str) -> Result<LedgerPage> {
     let body = connection.get(&format!("/ledger?{query}")).await?;
-    renamed::parse_page(&body).context(UNREADABLE)
+    serde_json::from_slice(&body).context(UNREADABLE)
 }
 
 pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {

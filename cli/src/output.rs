@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use anstream::{AutoStream, ColorChoice};
 use anyhow::{Result, bail};
 use raftery_client::{Selection, prefix_pattern};
 use raftery_config::shell_quote;
@@ -11,6 +12,8 @@ pub(crate) use raftery_console::text::{escape_key, format_table, printable, prin
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
+use textwrap::core::{Word, display_width};
+use textwrap::wrap_algorithms::wrap_first_fit;
 
 use crate::args::Output;
 
@@ -41,6 +44,28 @@ pub(crate) fn format<T: Serialize>(
         Output::Json => escape_controls(&serde_json::to_string_pretty(value)?),
         Output::Yaml => serde_yaml::to_string(value)?,
     })
+}
+
+pub(crate) fn has_colours() -> bool {
+    AutoStream::choice(&io::stdout()) != ColorChoice::Never
+}
+
+/// Fills lines with whole words after a label, and indents further lines by its width. Continued lines end with `end`.
+pub(crate) fn fill<'a>(
+    label: &str,
+    words: impl Iterator<Item = &'a str>,
+    columns: usize,
+    end: &str,
+) -> String {
+    let indent = display_width(label) + end.len();
+    let words = Vec::from_iter(words.map(Word::from).map(|mut word| {
+        word.whitespace = " ";
+        word
+    }));
+    let widths = [indent, indent + end.len()].map(|used| columns.saturating_sub(used) as f64);
+    let join = |line: &[Word]| Vec::from_iter(line.iter().map(|it| it.word)).join(" ");
+    let lines = Vec::from_iter(wrap_first_fit(&words, &widths).into_iter().map(join));
+    label.to_owned() + &lines.join(&format!("{end}\n{:indent$}", ""))
 }
 
 /// serde_json escapes only the control characters below the space.

@@ -14,7 +14,8 @@ use raftery_backup::IfAbsent;
 use raftery_backup::catalog::Moment;
 use raftery_backup::excerpt::{self, Excerpt, Query, Wanted};
 use raftery_client::{CALL_TIMEOUT, Connection, Members, Revisions, Selection, Session, User};
-use raftery_console::{Cluster, Invocation, shell_quote};
+use raftery_config::shell_quote;
+use raftery_console::{Cluster, Invocation};
 use raftery_proto::mvccpb::KeyValue;
 
 pub(crate) use self::cluster_keys::{PATIENCE, explain};

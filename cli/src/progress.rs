@@ -1,12 +1,13 @@
 //! Shows long work on standard error: a bar on a terminal, and otherwise a line every few seconds.
 
 use std::collections::HashMap;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use jiff::Timestamp;
 pub(crate) use raftery_backup::Unit;
 use raftery_backup::{Reporter, Workplace};
@@ -19,10 +20,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// After so many different notes, the older ones are forgotten.
 const NOTES_MAX: usize = 1_024;
-const BAR_COLUMNS: usize = 20;
-/// A line that wraps cannot be drawn over.
-const COLUMNS_MAX: usize = 79;
-const ERASE_LINE: &str = "\r\x1b[K";
+const BAR_TEMPLATE: &str = "{prefix} [{bar:20}] {wide_msg}";
 
 /// A thread of its own draws it, so it also moves while the command waits for a disk.
 #[derive(Clone)]
@@ -33,6 +31,8 @@ struct State {
     is_terminal: bool,
     is_log: bool,
     task: Option<(Task, Instant)>,
+    /// Dropping it erases it.
+    bar: Option<ProgressBar>,
     /// When the task was last reported.
     reported_at: Option<Instant>,
     /// When each text was last printed.
@@ -73,8 +73,7 @@ impl Progress {
     }
 
     async fn run<T>(is_log: bool, work: impl AsyncFnOnce(&Self) -> T) -> T {
-        let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
-        let is_terminal = io::stderr().is_terminal() && !is_dumb;
+        let is_terminal = !ProgressDrawTarget::stderr().is_hidden();
         let progress = Self(Arc::new(Mutex::new(State {
             is_terminal,
             is_log,
@@ -101,8 +100,7 @@ impl Progress {
     /// Ends the task, and removes its bar.
     pub(crate) fn finish(&self) {
         let mut state = self.lock();
-        state.task = None;
-        state.write("");
+        (state.task, state.bar) = (None, None);
     }
 
     /// Returns a workplace that reports here. Its files are in `dir`, or else in the system's directory.
@@ -170,7 +168,7 @@ impl Reporter for Progress {
 }
 
 impl State {
-    fn draw(&self) {
+    fn draw(&mut self) {
         let Some((task, since)) = &self.task else {
             return;
         };
@@ -181,49 +179,47 @@ impl State {
         if self.is_log
             && !(is_advancing && task.done < task.total && since.elapsed() >= LINE_INTERVAL)
         {
-            return self.write("");
+            self.bar = None;
+            return;
         }
-        let line = task.describe(since.elapsed(), self.is_terminal);
-        if self.is_terminal {
-            self.write(&String::from_iter(line.chars().take(COLUMNS_MAX)));
-        } else {
-            self.write_line(&line);
+        let (label, figures) = (task.label, task.figures(since.elapsed()));
+        let (line, template) = match task.total {
+            0 => (format!("{label} {figures}"), "{prefix} {wide_msg}"),
+            _ => (format!("{label}: {figures}"), BAR_TEMPLATE),
+        };
+        if !self.is_terminal {
+            return self.write_line(&line);
         }
-    }
-
-    fn write_line(&self, line: &str) {
-        match self.is_log {
-            true => self.write(&format!("{:.3} {line}\n", Timestamp::now())),
-            false => self.write(&format!("{line}\n")),
-        }
+        let style = ProgressStyle::with_template(template).expect("both templates are valid");
+        let bar = self.bar.get_or_insert_with(ProgressBar::no_length);
+        bar.set_style(style.progress_chars("# "));
+        bar.set_prefix(label);
+        bar.set_message(figures);
+        bar.update(|it| {
+            it.set_len(task.total);
+            it.set_pos(task.done);
+        });
     }
 
     /// The work goes on if nobody reads standard error.
-    fn write(&self, text: &str) {
-        let erase = if self.is_terminal { ERASE_LINE } else { "" };
-        let _ = io::stderr().write_all(format!("{erase}{text}").as_bytes());
+    fn write_line(&mut self, line: &str) {
+        self.bar = None;
+        let line = match self.is_log {
+            true => format!("{:.3} {line}\n", Timestamp::now()),
+            false => format!("{line}\n"),
+        };
+        let _ = io::stderr().write_all(line.as_bytes());
     }
 }
 
 impl Task {
-    fn describe(&self, elapsed: Duration, has_bar: bool) -> String {
-        let Self {
-            label,
-            unit,
-            first,
-            done,
-            total,
-        } = *self;
+    fn figures(&self, elapsed: Duration) -> String {
+        let (unit, first, total) = (self.unit, self.first, self.total);
         if total == 0 {
-            return format!("{label} ({})", format_seconds(elapsed.as_secs()));
+            return format!("({})", format_seconds(elapsed.as_secs()));
         }
-        let done = done.min(total);
-        let part = |whole: usize| (u128::from(done) * whole as u128 / u128::from(total)) as usize;
-        let bar = match has_bar {
-            true => format!(" [{:<BAR_COLUMNS$}]", "#".repeat(part(BAR_COLUMNS))),
-            false => ":".to_owned(),
-        };
-        let mut line = format!("{label}{bar} {}%", part(100));
+        let done = self.done.min(total);
+        let mut line = format!("{}%", u128::from(done) * 100 / u128::from(total));
         if unit == Unit::Bytes {
             line += &format!(", {} of {}", format_bytes(done), format_bytes(total));
         }
@@ -245,7 +241,7 @@ mod tests {
 
     #[test]
     fn rate_and_time_left_count_only_this_run() {
-        let describe = |unit, [first, done, total]: [u64; 3], has_bar| {
+        let describe = |unit, [first, done, total]: [u64; 3]| {
             let [first, done, total] = [first, done, total].map(|mebibytes| mebibytes << 20);
             let task = Task {
                 label: "Sending",
@@ -254,20 +250,14 @@ mod tests {
                 done,
                 total,
             };
-            task.describe(Duration::from_secs(10), has_bar)
+            task.figures(Duration::from_secs(10))
         };
         assert_eq!(
-            describe(Unit::Bytes, [412, 512, 1024], true),
-            "Sending [##########          ] 50%, 512Mi of 1Gi, 10Mi/s, 52 s left"
+            describe(Unit::Bytes, [412, 512, 1024]),
+            "50%, 512Mi of 1Gi, 10Mi/s, 52 s left"
         );
-        assert_eq!(
-            describe(Unit::Steps, [0, 1, 100], false),
-            "Sending: 1%, 16 min left"
-        );
-        assert_eq!(
-            describe(Unit::Bytes, [3, 3, 2], false),
-            "Sending: 100%, 2Mi of 2Mi"
-        );
-        assert_eq!(describe(Unit::Steps, [0, 0, 0], true), "Sending (10 s)");
+        assert_eq!(describe(Unit::Steps, [0, 1, 100]), "1%, 16 min left");
+        assert_eq!(describe(Unit::Bytes, [3, 3, 2]), "100%, 2Mi of 2Mi");
+        assert_eq!(describe(Unit::Steps, [0, 0, 0]), "(10 s)");
     }
 }

@@ -27,7 +27,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
 use raftery_backup::catalog::Moment;
 use raftery_client::signals;
-use raftery_console::shell_quote;
+use raftery_config::shell_quote;
 use raftery_proto::mvccpb::KeyValue;
 
 use self::draft::{Draft, Unsaved};

@@ -16,7 +16,7 @@ use crate::cluster::screen::Screen;
 use crate::cluster::{Shown, findings};
 use crate::progress::Progress;
 use crate::subject::Subject;
-use crate::{cluster, colour, console, login, output};
+use crate::{cluster, console, login, output};
 
 const WATCH_PERIOD: Duration = Duration::from_secs(2);
 /// Each round opens a port-forward to each pod.
@@ -136,7 +136,7 @@ fn print_frame(shown: Result<Shown>, format: Output) -> Result<()> {
 }
 
 fn render(shown: &Shown, format: Output) -> String {
-    match format == Output::Table && colour::is_wanted() {
+    match format == Output::Table && output::has_colours() {
         true => paint(shown),
         false => shown.text.trim_end().to_owned(),
     }

@@ -106,8 +106,7 @@ impl Target {
             (Err(error), _) => Err(format!("cannot use {name}: {error:#}")),
             (Ok(connection), _) if connection.has_service => Ok(connection),
             (Ok(_), Purpose::Import) => Err(format!(
-                "{name} does not accept imports: it is etcd, Raftery older than 0.5.0, or not a client port. \
-                 Import into a new cluster of Raftery 0.5.0 or later"
+                "{name} does not accept imports: it is etcd, or not a client port. Import into a new cluster of Raftery"
             )),
             (Ok(_), Purpose::Snapshot) => Err(format!(
                 "{name} is not a client port of Raftery or etcd; the default is {CLIENT_PORT}"

@@ -29,7 +29,7 @@ pub struct Endpoint {
     pub tls: Option<Tls>,
 }
 
-/// The files that etcdctl's options of the same names give.
+/// The TLS options of etcdctl.
 #[derive(Clone, Debug, Default)]
 pub struct TlsFiles {
     /// Without it, the CAs of the system are trusted.
@@ -38,6 +38,8 @@ pub struct TlsFiles {
     pub cert: Option<PathBuf>,
     /// The key of `cert`.
     pub key: Option<PathBuf>,
+    /// Any certificate of the server is accepted.
+    pub skips_verification: bool,
 }
 
 /// What to check after a failure, in terms of the options that have named the endpoint.
@@ -59,13 +61,8 @@ impl Endpoint {
 
     /// Checks an address, and loads the certificates for it.
     pub fn parse(address: &str, files: &TlsFiles) -> Result<Self> {
-        Self::parse_with(address, files, false)
-    }
-
-    /// Like [`Endpoint::parse`]. With `skips_verification`, any certificate of the server is accepted.
-    pub fn parse_with(address: &str, files: &TlsFiles, skips_verification: bool) -> Result<Self> {
         let url = parse_url(address, files)?;
-        let tls = (url.scheme_str() == Some("https")).then(|| files.load(skips_verification));
+        let tls = (url.scheme_str() == Some("https")).then(|| files.load());
         Ok(Self {
             url,
             tls: tls.transpose()?,
@@ -131,9 +128,9 @@ impl TlsFiles {
         }
     }
 
-    fn load(&self, skips_verification: bool) -> Result<Tls> {
+    fn load(&self) -> Result<Tls> {
         let trust = match self.cacert.clone().map(Source::File) {
-            _ if skips_verification => Trust::Anyone,
+            _ if self.skips_verification => Trust::Anyone,
             authorities => authorities.map_or(Trust::System, Trust::Authorities),
         };
         Ok(Tls::new(Settings {

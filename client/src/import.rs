@@ -27,7 +27,7 @@ impl Drop for Unanswered<'_> {
 }
 
 impl Session {
-    /// Returns `None` if the cluster serves clients, but says no more: it is too old, or wants a login.
+    /// Returns `None` if the cluster serves clients, but says no more, for example because it wants a login.
     pub async fn import_state(&self) -> Result<Option<MoveState>> {
         let look = async |channel| {
             ImportClient::new(channel)
@@ -40,7 +40,7 @@ impl Session {
                 Ok(None)
             }
             Err(status) if status.code() == Code::Unimplemented => {
-                bail!("the target must be a new cluster of Raftery 0.7.0 or later")
+                bail!("the target must be a new cluster of Raftery")
             }
             Err(status) => bail!(
                 "cannot ask the target for its state: {}. Check that a majority of the new members is running; a \

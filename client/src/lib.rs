@@ -9,7 +9,7 @@
 //! [`replay`] returns the past changes of a [`Selection`] of keys, and a [`Summary`] condenses them.
 //!
 //! Everywhere, the code `Unavailable` means that another member may do better. [`Link`] gives it to each
-//! transient [`Failure`], and [`Session::call_while`] acts on it. The futures of this crate stay on one thread.
+//! transient [`Failure`](raftery_proto::Failure), and [`Session::call_while`] acts on it. The futures of this crate stay on one thread.
 
 mod change;
 mod connection;
@@ -32,8 +32,6 @@ mod summary;
 #[cfg(test)]
 mod summary_test;
 
-pub use raftery_proto::Failure;
-
 pub use self::change::{Change, ChangeKind, is_namespace_or_crd, is_terminating};
 pub use self::connection::{Authorized, Connection, MESSAGE_BYTES_MAX, Purpose, describe};
 pub use self::endpoint::{Advice, CLIENT_PORT, Endpoint, TlsFiles};
@@ -43,7 +41,7 @@ pub use self::link::{Link, is_transient};
 pub use self::login::{Token, User, describe_denial, is_denial};
 pub use self::members::{Endpoints, Members, try_each};
 pub use self::replay::{replay, replay_pairs, watch_in_fragments};
-pub use self::revisions::{RevisionTimes, Revisions, compact_revision, is_compacted};
+pub use self::revisions::{RevisionTimes, Revisions, compact_revision, is_compacted, lineage};
 pub use self::room::ensure_room;
 pub use self::selection::{KeyRange, Selection, prefix_pattern};
 pub use self::session::{CALL_TIMEOUT, LONG_CALL_TIMEOUT, Session};

@@ -20,7 +20,7 @@ use crate::selection::Selection;
 pub struct Revisions {
     /// The ID of the cluster.
     pub cluster_id: u64,
-    /// `None` for etcd, and for members before 0.8.0.
+    /// `None` for etcd.
     pub lineage: Option<u64>,
     /// The compact revision, or 1. Only the changes after it can be replayed.
     pub oldest: i64,
@@ -54,7 +54,7 @@ impl Revisions {
 }
 
 impl RevisionTimes {
-    /// Reads a member's samples. etcd and members before 0.11.0 know no times.
+    /// Reads a member's samples. etcd has none.
     pub async fn read(channel: &Authorized) -> Result<Self, Status> {
         let (mut client, mut samples) = (InsightClient::new(channel.clone()), Vec::<Sample>::new());
         loop {
@@ -87,7 +87,8 @@ impl RevisionTimes {
     }
 }
 
-pub(crate) async fn lineage(channel: &Authorized) -> Result<Option<u64>, Status> {
+/// Returns `None` for etcd.
+pub async fn lineage(channel: &Authorized) -> Result<Option<u64>, Status> {
     match InsightClient::new(channel.clone())
         .member(MemberRequest {})
         .await

@@ -162,9 +162,9 @@ impl Session {
 
 fn failure(what: &str, status: &Status) -> anyhow::Error {
     match status.code() {
-        Code::Unimplemented => anyhow!(
-            "cannot {what}: this needs etcd 3.4 or Raftery 0.5.0, or later ones, at a client port"
-        ),
+        Code::Unimplemented => {
+            anyhow!("cannot {what}: this needs the client port of Raftery, or of etcd 3.4 or later")
+        }
         _ => anyhow!("cannot {what}: {}", describe(status)),
     }
 }

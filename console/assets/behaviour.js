@@ -159,9 +159,6 @@ function scores(behaviour) {
   const resources = resourcePlots(behaviour);
   const whole = document.getElementById("canvas")?.clientWidth ?? 600;
   const width = resources.length > 0 && whole >= TWO_CHARTS_PIXELS ? Math.floor(whole / 2) - 10 : whole;
-  const older = behaviour.lines.filter(({ member }) =>
-    behaviour.served.some((it) => it.member === member && it.hasOldSamples),
-  );
   const describe = (/** @type {LedgerEvent} */ event) => ({
     title: `${clock(event.atMs)} ${event.name} ${sentence(event)}`,
     isChosen: isChosen(event),
@@ -198,10 +195,6 @@ function scores(behaviour) {
       keys.map(([kind, text]) => h("span", {}, h("i", { class: kind }), text)),
       h("span", { class: "range" }, range),
     ),
-    older.length > 0 &&
-      note(
-        `Failed requests, fsync latency, CPU, memory and database size are missing while a member runs a version older than 0.11.0. This affects ${older.map((it) => it.name).join(", ")}.`,
-      ),
   ];
 }
 

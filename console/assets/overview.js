@@ -38,7 +38,6 @@ export function overviewPage({ writes, findings, members, storage, quotas, backu
     title: "Unknown",
     text: "To show the status of a backup here, start the console with the option `--backup-status`, followed by the backup's `--listen` address.",
   };
-  const older = members.filter((it) => it.version && !it.vitals).map((it) => it.name);
   return [
     h(
       "section",
@@ -68,8 +67,6 @@ export function overviewPage({ writes, findings, members, storage, quotas, backu
       note(
         "Latencies and the error rate cover the last 30 seconds. Score sums up a member's recent rewards and penalties, from −1,000 to 1,000. Slowness ranges from 1 to 100, and a member with 80 or more should not be the leader.",
       ),
-      older.length > 0 &&
-        note(`Latencies and the error rate need Raftery 0.11.0 or later, and are missing for ${older.join(", ")}.`),
     ),
     members.length > 0 &&
       section(

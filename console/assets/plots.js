@@ -87,7 +87,7 @@ export function scorePlots({ lines }) {
 
 /**
  * @param {Behaviour} behaviour
- * @param {Exclude<keyof ServedLine, "member" | "shed" | "hasOldSamples">} field
+ * @param {Exclude<keyof ServedLine, "member" | "shed">} field
  * @returns {Plot["series"]} in the order of the score lines, which determines the colours
  */
 function seriesOf({ lines, served }, field) {

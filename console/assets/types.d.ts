@@ -73,7 +73,6 @@ interface ServedLine {
   member: string;
   rate: (number | null)[];
   p99Micros: (number | null)[];
-  hasOldSamples: boolean;
   failureRate: (number | null)[];
   syncP99Micros: (number | null)[];
   cpu: (number | null)[];

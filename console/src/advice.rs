@@ -1,14 +1,9 @@
 //! Writes the commands that findings suggest, so that they work as printed.
 
 use raftery_client::prefix_pattern;
+use raftery_config::shell_quote;
 
 use crate::text::escape_key;
-
-/// Returns a text as one word for bash, zsh and fish.
-#[must_use]
-pub fn shell_quote(text: &str) -> String {
-    raftery_config::shell_quote(text)
-}
 
 /// How the user's command line reaches a cluster.
 #[derive(Clone, Debug, Default)]

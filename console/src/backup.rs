@@ -1,13 +1,11 @@
 //! Diagnoses a backup from the status that its process reports.
 
 use jiff::{SignedDuration, Timestamp};
+use raftery_config::shell_quote;
 use serde::Deserialize;
 
-use crate::advice::shell_quote;
 use crate::cluster::{Finding, Level};
 
-/// Applies to a backup that doesn't say whether it is current. The default interval is far shorter.
-const LAG_SECONDS_MAX: f64 = 300.0;
 /// These two are the limits of the alert RafteryBackupUnverified.
 const VERIFIED_AGE_MAX: SignedDuration = SignedDuration::from_hours(48);
 const FIRST_VERIFICATION_WITHIN: SignedDuration = SignedDuration::from_hours(1);
@@ -20,8 +18,7 @@ pub(crate) struct BackupStatus {
     recoverable_until: Option<String>,
     verified_at: Option<String>,
     lag_seconds: Option<f64>,
-    /// A backup before 0.10.0 lacks it.
-    current: Option<bool>,
+    current: bool,
     errors: Vec<String>,
     fork: Option<serde::de::IgnoredAny>,
 }
@@ -58,7 +55,7 @@ pub(crate) fn judge(url: &str, status: Result<BackupStatus, String>, now: Timest
             "Nothing can be restored yet".to_owned(),
             "RafteryBackupBehind",
         ),
-        Some(lag) if !status.current.unwrap_or(lag <= LAG_SECONDS_MAX) => (
+        Some(lag) if !status.current => (
             Level::Warning,
             format!("Not current: {lag:.0} s behind"),
             "RafteryBackupBehind",
@@ -110,8 +107,6 @@ mod tests {
         for (mut status, expected) in [
             (json!({"lagSeconds": 900, "current": true}), Level::Good),
             (json!({"lagSeconds": 9, "current": false}), Level::Warning),
-            (json!({"lagSeconds": 900}), Level::Warning),
-            (json!({"lagSeconds": 9}), Level::Good),
         ] {
             status["errors"] = json!([]);
             let parsed = BackupStatus::deserialize(&status).unwrap();

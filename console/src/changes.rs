@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use raftery_client::{
-    Change, ChangeKind, Failure, Period, RevisionTimes, Revisions, Selection, Summary, replay,
+    Change, ChangeKind, Period, RevisionTimes, Revisions, Selection, Summary, replay,
 };
+use raftery_proto::Failure;
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::Status;

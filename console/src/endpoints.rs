@@ -18,7 +18,6 @@ pub struct EndpointCluster {
     title: String,
     urls: Vec<String>,
     files: TlsFiles,
-    skips_verification: bool,
     user: Option<User>,
     backup: Option<Endpoint>,
     invocation: Invocation,
@@ -46,7 +45,6 @@ impl EndpointCluster {
             title,
             urls,
             files,
-            skips_verification: false,
             user,
             backup,
             invocation: Invocation::default(),
@@ -58,13 +56,6 @@ impl EndpointCluster {
     #[must_use]
     pub fn with_invocation(self, invocation: Invocation) -> Self {
         Self { invocation, ..self }
-    }
-
-    /// Sets whether any certificate of a member is accepted.
-    #[must_use]
-    pub fn skipping_verification(mut self, skips_verification: bool) -> Self {
-        self.skips_verification = skips_verification;
-        self
     }
 }
 
@@ -91,7 +82,7 @@ impl Cluster for EndpointCluster {
 
     fn connect<'a>(&'a self, address: &'a str) -> LocalBoxFuture<'a, Result<Connection>> {
         async move {
-            Endpoint::parse_with(address, &self.files, self.skips_verification)?
+            Endpoint::parse(address, &self.files)?
                 .connect(Purpose::Snapshot)
                 .await
         }

@@ -14,8 +14,8 @@
 //! futures of this crate stay on one thread, in a `LocalSet`.
 //!
 //! A page on the members would need sessions, a port and a certificate that browsers trust. A client reuses TLS, logins
-//! and port-forwards, and still works when the cluster doesn't. The service `Insight` is public, so later releases must
-//! keep it. etcd lacks it, so the console doesn't work with etcd.
+//! and port-forwards, and still works when the cluster doesn't. etcd lacks the service `Insight`,
+//! so the console doesn't work with etcd.
 
 mod advice;
 mod archive;
@@ -48,7 +48,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use tokio::net::TcpListener;
 
-pub use self::advice::{Invocation, RaftClusterName, Step, shell_quote};
+pub use self::advice::{Invocation, RaftClusterName, Step};
 pub use self::archive::Mongodb;
 pub use self::backup::unverified_backup;
 pub use self::cluster::{Cluster, Finding, Level, Supervision};

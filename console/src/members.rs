@@ -13,11 +13,12 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use raftery_behaviour::MemberId;
-use raftery_client::{Authorized, Connection, Failure, MESSAGE_BYTES_MAX, is_denial, try_each};
+use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
+use raftery_proto::Failure;
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
+use raftery_proto::quotas::ListRequest;
 use raftery_proto::quotas::quotas_client::QuotasClient;
-use raftery_proto::quotas::{ListRequest, Report};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
@@ -181,11 +182,7 @@ impl Members {
         let ask = async |channel| {
             let mut client =
                 QuotasClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-            match client.list(request.clone()).await {
-                // A cluster has no rules until all its members support them.
-                Err(status) if status.code() == Code::Unimplemented => Ok(Report::default()),
-                answer => Ok(answer?.into_inner()),
-            }
+            Ok(client.list(request.clone()).await?.into_inner())
         };
         let report = self.ask_any(CALL_TIMEOUT, ask).await?;
         let quota = |usage| Quota {
@@ -301,13 +298,7 @@ impl Members {
         {
             bail!(refusal);
         }
-        let ask = async |link: Rc<Link>| match self.call(&link, limit, &call).await {
-            // During a rolling upgrade, another member may be newer.
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(Status::unavailable(status.message()))
-            }
-            answer => answer,
-        };
+        let ask = async |link: Rc<Link>| self.call(&link, limit, &call).await;
         let answer = try_each(links, |_| {}, ask).await;
         answer.map_err(|status| anyhow!("{}", status.message()))
     }
@@ -381,9 +372,7 @@ impl Members {
 
     /// After a failure, the next poll asks for the same samples.
     async fn read_served(&self, link: &Link) {
-        let view = link.contact.borrow().view.clone().ok();
-        // Members before 0.10.0 have neither this field nor the call.
-        let Some(view) = view.filter(|view| view.process.is_some()) else {
+        let Ok(view) = link.contact.borrow().view.clone() else {
             return;
         };
         let after_unix_ms = self.served.borrow().newest_ms(view.id);
@@ -453,15 +442,9 @@ impl Members {
             .connection
             .call(|| address.clone(), connect, limit, call);
         answer.await.map_err(|status| match status.code() {
-            Code::Unimplemented => Status::unimplemented(match &link.contact.borrow().view {
-                Ok(view) => format!(
-                    "{address} runs Raftery {}; this view needs 0.11.0 or later",
-                    view.version
-                ),
-                Err(_) => format!(
-                    "{address} is etcd, a Raftery older than 0.8.0, or not a client port; this command needs Raftery 0.8.0 or later"
-                ),
-            }),
+            Code::Unimplemented => Status::unimplemented(format!(
+                "{address} is etcd, not a client port, or a member that must be upgraded to 0.11.0 or later"
+            )),
             _ if Failure::of(&status) == Failure::NoUser => {
                 Status::unauthenticated("the cluster needs a login; name a user with --user, or present a certificate with --cert and --key")
             }

@@ -127,7 +127,7 @@ pub struct MemberRow {
     pub certificate_expiry_ms: Option<u64>,
     /// In microseconds, to each member in the order of the rows.
     pub round_trips: Vec<Option<u64>>,
-    /// `None` if it doesn't respond, or is older than 0.11.0.
+    /// `None` if it doesn't respond, or reports no figures.
     pub vitals: Option<Vitals>,
 }
 

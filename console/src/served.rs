@@ -33,8 +33,6 @@ pub(crate) struct ServedLine {
     rate: Vec<Option<f32>>,
     /// The worst one of each point's samples.
     p99_micros: Vec<Option<u32>>,
-    /// Whether some samples come from a member before 0.11.0. They leave gaps in the next five series.
-    has_old_samples: bool,
     /// Failed requests per second.
     failure_rate: Vec<Option<f32>>,
     /// The worst one of each point's samples.
@@ -92,10 +90,6 @@ impl Record {
                 samples.push(sample);
             }
         }
-        let detailed =
-            Vec::from_iter(points.iter().map(|samples| {
-                Vec::from_iter(samples.iter().copied().filter(|it| has_details(it)))
-            }));
         let shed = (self.episodes.values())
             .filter(|it| it.from_unix_ms < range.end && it.until_unix_ms >= range.start)
             .filter_map(|it| Some((it.from_unix_ms, it.until_unix_ms, explain(it.cause?))));
@@ -103,20 +97,14 @@ impl Record {
             member,
             rate: per_second(&points, |it| it.requests as f32),
             p99_micros: largest(&points, |it| (it.p99_micros > 0).then_some(it.p99_micros)),
-            has_old_samples: points.iter().flatten().any(|it| !has_details(it)),
-            failure_rate: per_second(&detailed, |it| it.failed_requests as f32),
-            sync_p99_micros: largest(&detailed, |it| (it.syncs > 0).then_some(it.sync_p99_micros)),
-            cpu: per_second(&detailed, |it| it.cpu_ms as f32 / 1e3),
-            resident_bytes: largest(&detailed, |it| Some(it.resident_bytes)),
-            total_bytes: largest(&detailed, |it| Some(it.total_bytes)),
+            failure_rate: per_second(&points, |it| it.failed_requests as f32),
+            sync_p99_micros: largest(&points, |it| (it.syncs > 0).then_some(it.sync_p99_micros)),
+            cpu: per_second(&points, |it| it.cpu_ms as f32 / 1e3),
+            resident_bytes: largest(&points, |it| Some(it.resident_bytes)),
+            total_bytes: largest(&points, |it| Some(it.total_bytes)),
             shed: shed.collect(),
         }
     }
-}
-
-/// A field that a member doesn't send reads as 0, and no process runs without memory.
-fn has_details(sample: &Sample) -> bool {
-    sample.resident_bytes > 0
 }
 
 fn per_second(points: &[Vec<&Sample>], amount: fn(&Sample) -> f32) -> Vec<Option<f32>> {
@@ -178,17 +166,13 @@ mod tests {
     }
 
     #[test]
-    fn samples_from_before_an_upgrade_leave_gaps() {
-        let old = Sample {
-            at_unix_ms: 1_000,
-            span_ms: 2_000,
-            requests: 8,
-            ..Sample::default()
-        };
+    fn each_series_has_a_value_for_each_sample() {
         let idle = Sample {
             at_unix_ms: 3_000,
+            span_ms: 2_000,
+            requests: 8,
             resident_bytes: 7,
-            ..old
+            ..Sample::default()
         };
         let busy = Sample {
             at_unix_ms: 5_000,
@@ -201,17 +185,15 @@ mod tests {
         };
         let mut served = Served::default();
         served.add(ServedResponse {
-            samples: vec![old, idle, busy],
+            samples: vec![idle, busy],
             ..ServedResponse::default()
         });
         let line = served.lines(&(0..6_000)).remove(0);
-        assert!(line.has_old_samples);
-        assert_eq!(line.rate, [Some(4.0); 3]);
+        assert_eq!(line.rate, [None, Some(4.0), Some(4.0)]);
         assert_eq!(line.failure_rate, [None, Some(0.0), Some(2.0)]);
         assert_eq!(line.sync_p99_micros, [None, None, Some(256_000)]);
         assert_eq!(line.cpu, [None, Some(0.0), Some(0.25)]);
         assert_eq!(line.resident_bytes, [None, Some(7), Some(7)]);
         assert_eq!(line.total_bytes, [None, Some(0), Some(9)]);
-        assert!(!served.lines(&(2_000..6_000))[0].has_old_samples);
     }
 }

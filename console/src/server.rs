@@ -16,6 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 
 use crate::pages::Pages;
@@ -114,7 +115,7 @@ async fn respond(request: Request<Incoming>, token: &str, pages: &Pages) -> Resp
     let (given, file) = path
         .split_once('/')
         .map_or((path, None), |(given, file)| (given, Some(file)));
-    if !is_same_secret(given, token) {
+    if given.as_bytes().ct_ne(token.as_bytes()).into() {
         let text = "The token in this URL is missing or wrong. Open the complete URL that the console printed. It changes whenever the console starts.\n";
         return response(StatusCode::FORBIDDEN, TEXT, text);
     }
@@ -165,15 +166,6 @@ fn is_for_loopback(request: &Request<Incoming>) -> bool {
             .iter()
             .any(|host| host.eq_ignore_ascii_case(authority.host()))
     })
-}
-
-/// The time of the comparison doesn't depend on where they differ.
-fn is_same_secret(given: &str, token: &str) -> bool {
-    let differences = given
-        .bytes()
-        .zip(token.bytes())
-        .fold(0, |all, (a, b)| std::hint::black_box(all | (a ^ b)));
-    given.len() == token.len() && differences == 0
 }
 
 fn response(

@@ -21,7 +21,7 @@ impl Catalog {
     /// Returns the history that a cluster writes, and then those that it continues across gaps and restores.
     pub fn ancestry(&self, cluster: &Cluster) -> Result<Vec<Ancestor<'_>>> {
         if self.histories.is_empty() {
-            self.choose(None, Moment::Latest)?;
+            self.choose(None, None, Moment::Latest)?;
         }
         let is_own =
             |it: &&History| cluster.may_have_written(it) && !it.may_precede(cluster.revision);

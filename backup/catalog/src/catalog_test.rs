@@ -101,7 +101,7 @@ fn expired_before(catalog: &Catalog, cutoff: u64) -> Vec<Name> {
 }
 
 fn refusal(catalog: &Catalog, moment: Moment) -> String {
-    catalog.choose(None, moment).unwrap_err().to_string()
+    catalog.choose(None, None, moment).unwrap_err().to_string()
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_moment_selects_the_history_that_has_it() {
         (Moment::Time(at(60)), second),
     ] {
         assert_eq!(
-            catalog.choose(None, moment).unwrap().id,
+            catalog.choose(None, None, moment).unwrap().id,
             expected,
             "{moment}"
         );
@@ -239,7 +239,11 @@ fn the_newest_history_is_chosen_even_if_it_is_broken() {
     ] {
         let catalog = catalog(&[(FIRST, "base 5 @10, point 5 @20"), (id(2, CLUSTER), broken)]);
         assert_eq!(
-            catalog.choose(None, Moment::Latest).unwrap().id.number,
+            catalog
+                .choose(None, None, Moment::Latest)
+                .unwrap()
+                .id
+                .number,
             2,
             "{broken}"
         );
@@ -250,12 +254,18 @@ fn the_newest_history_is_chosen_even_if_it_is_broken() {
 fn only_a_restored_cluster_continues_another_one() {
     let (old, other) = ((FIRST, "base 5 @10, point 5 @20"), id(2, 0xb));
     let restored = catalog(&[old, (other, &format!("base {} @30", 5 + BUMP))]);
-    assert_eq!(restored.choose(None, Moment::Latest).unwrap().id, other);
+    assert_eq!(
+        restored.choose(None, None, Moment::Latest).unwrap().id,
+        other
+    );
     for unrelated in ["base 7 @30".to_owned(), format!("base {} @15", 5 + BUMP)] {
         let catalog = catalog(&[old, (other, &unrelated)]);
         assert!(refusal(&catalog, Moment::Latest).contains("different clusters"));
         assert_eq!(
-            catalog.choose(Some(FIRST), Moment::Latest).unwrap().id,
+            catalog
+                .choose(None, Some(FIRST), Moment::Latest)
+                .unwrap()
+                .id,
             FIRST
         );
     }
@@ -274,7 +284,10 @@ fn a_revision_that_was_used_twice_needs_a_history() {
 #[test]
 fn a_history_that_never_had_a_base_hides_no_other() {
     let catalog = catalog(&[(FIRST, "base 5 @10"), (id(2, CLUSTER), "changes 31 40 @60")]);
-    assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id, FIRST);
+    assert_eq!(
+        catalog.choose(None, None, Moment::Latest).unwrap().id,
+        FIRST
+    );
 }
 
 #[test]
@@ -287,7 +300,14 @@ fn times_in_the_future_count_for_nothing() {
     );
     assert_eq!(history.spans(), [span([5, 5], [10, 20])]);
     let catalog = catalog(&[(FIRST, wrong), (id(2, CLUSTER), "base 9 @50")]);
-    assert_eq!(catalog.choose(None, Moment::Latest).unwrap().id.number, 2);
+    assert_eq!(
+        catalog
+            .choose(None, None, Moment::Latest)
+            .unwrap()
+            .id
+            .number,
+        2
+    );
 }
 
 #[test]

@@ -20,13 +20,8 @@ pub enum Preference {
 }
 
 impl Catalog {
-    /// Like [`Catalog::choose_for`], for somebody who names no owner.
-    pub fn choose(&self, named: Option<HistoryId>, moment: Moment) -> Result<&History> {
-        self.choose_for(None, named, moment)
-    }
-
     /// Returns the history from which a moment is restored: the owner's, or else that of the only owner.
-    pub fn choose_for(
+    pub fn choose(
         &self,
         owner: Option<&Owner>,
         named: Option<HistoryId>,
@@ -90,14 +85,14 @@ impl Catalog {
             && !self.vacant.iter().any(|it| it.owner() == Some(owner))
     }
 
-    /// Like [`Catalog::choose_for`], but never returns another owner's history. One without an owner must be named.
+    /// Like [`Catalog::choose`], but never returns another owner's history. One without an owner must be named.
     pub fn choose_own(
         &self,
         owner: &Owner,
         named: Option<HistoryId>,
         moment: Moment,
     ) -> Result<&History> {
-        let history = self.choose_for(Some(owner), named, moment)?;
+        let history = self.choose(Some(owner), named, moment)?;
         match history.owner() {
             Some(theirs) => ensure!(
                 theirs == owner,

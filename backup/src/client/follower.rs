@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
@@ -20,7 +21,7 @@ use self::watch::{Input, Watch};
 use super::reads::Seen;
 use crate::format::Revision;
 use crate::name::now_rounded_up;
-use raftery_client::{Authorized, Failure, describe};
+use raftery_client::{Authorized, describe};
 use raftery_client::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
 
 /// A revision is in memory until it is stored. A delete of a million keys of 120 bytes fits.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
-use raftery_client::Advice;
+use raftery_client::{Advice, CALL_TIMEOUT, Endpoint, Purpose, Session, describe};
 use raftery_etcd_file::EtcdFile;
 use raftery_import::{ImportMemory, Obstacle};
 use raftery_proto::etcdserverpb::auth_client::AuthClient;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use super::target::Target;
 use super::{Plan, fence, switch};
-use crate::client::{CALL_TIMEOUT, Endpoint, Purpose, Reads, Session, describe};
+use crate::client::Reads;
 use crate::restore::WRITE_OVERHEAD_BYTES;
 use crate::workplace::Workplace;
 

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use raftery_client::Session;
 use raftery_etcd_file::{EtcdFile, Record};
 use raftery_import::{Obstacle, RECORD_OVERHEAD_BYTES, encode};
 use tokio::time::{Instant, timeout};
@@ -11,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::outage::outlast;
 use super::spool::Spool;
 use super::target::Target;
-use crate::client::{Reads, Session};
+use crate::client::Reads;
 use crate::format::Piece;
 use crate::workplace::{Unit, Workplace};
 

@@ -4,13 +4,14 @@
 //! recognises it, and leaves real alarms alone.
 
 use anyhow::{Result, ensure};
+use raftery_client::Session;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use raftery_proto::imports::MoveState;
 
 use super::target::Target;
-use crate::client::{Reads, Session};
+use crate::client::Reads;
 use crate::name::has_stamp;
 
 pub(super) struct Fence<'a> {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use raftery_client::Session;
 use raftery_etcd_file::Lease;
 use raftery_import::Obstacle;
 use raftery_proto::imports::{MoveState, Users};
@@ -16,7 +17,7 @@ use super::fence::Fence;
 use super::silence::Silence;
 use super::spool::Spool;
 use super::target::Target;
-use crate::client::{Cursor, Follower, Reads, Session};
+use crate::client::{Cursor, Follower, Reads};
 use crate::name::{AuthStamp, has_stamp};
 use crate::workplace::Workplace;
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::future::join_all;
+use raftery_client::{CALL_TIMEOUT, Connection, Endpoint, Endpoints, Purpose};
 use raftery_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use tokio::time::timeout;
 use tonic::Streaming;
 
-use crate::client::{CALL_TIMEOUT, Connection, Endpoint, Endpoints, Purpose, open_watch};
+use crate::client::open_watch;
 
 /// A member that says nothing for so long is frozen, or cut off.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use raftery_client::Failure;
+use raftery_client::{Endpoint, LONG_CALL_TIMEOUT, Session, describe, is_denial};
 use raftery_etcd_file::Lease;
 use raftery_import::{LEASES_PER_STEP, StepSize};
+use raftery_proto::Failure;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::move_request::Step;
 use raftery_proto::imports::move_state::Phase;
@@ -15,7 +16,7 @@ use raftery_proto::imports::{self as pb, MoveRequest, MoveState, Position, Users
 use tonic::{Code, Status};
 
 use super::Plan;
-use crate::client::{Endpoint, Hash, LONG_CALL_TIMEOUT, Session, describe, is_denial};
+use crate::client::Hash;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A step with writes may need long on a slow link. Pings find a dead member sooner.

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
+use raftery_client::Session;
 use raftery_etcd_file::Record;
 use raftery_import::{
     Description, Ending, ImportMemory, Obstacle, RecordSource, SendError, Sender, SourceError,
@@ -18,7 +19,6 @@ use raftery_proto::imports::{self as pb, Progress, Source, Stage, Users};
 use tonic::{Code, Status};
 
 use crate::bucket::Bucket;
-use crate::client::Session;
 use crate::fault::Fault;
 use crate::replay::{Fetched, VERIFYING, Written};
 use crate::workplace::Workplace;

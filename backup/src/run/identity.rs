@@ -1,16 +1,17 @@
 //! Asks a cluster who it is, and where its data has come from.
 
 use anyhow::Result;
+use raftery_client::Session;
 use raftery_proto::imports::import_client::ImportClient;
 use raftery_proto::imports::{MoveRequest, Users};
 use raftery_proto::insight::insight_client::InsightClient;
-use raftery_proto::insight::{LogPosition, MemberRequest, PositionRequest};
+use raftery_proto::insight::{LogPosition, PositionRequest};
 use tonic::{Code, Response, Status};
 
 use super::receipt::Verified;
 use super::recording::Job;
 use crate::catalog::{Cluster, History, Owner, Raise};
-use crate::client::{Reads, Session};
+use crate::client::Reads;
 use crate::fault::Fault;
 use crate::format::public_digest;
 
@@ -46,14 +47,10 @@ pub(super) async fn describe(cluster: &Session, owner: Option<&Owner>) -> Result
     })
 }
 
-/// Returns `None` for etcd, and for members before 0.8.0.
+/// Returns `None` for etcd.
 pub(super) async fn lineage(cluster: &Session) -> Result<Option<u64>> {
-    let ask =
-        async |channel| if_implemented(InsightClient::new(channel).member(MemberRequest {}).await);
-    Ok(cluster
-        .read("read the cluster's lineage", ask)
-        .await?
-        .map(|it| it.lineage))
+    let ask = async |channel| raftery_client::lineage(&channel).await;
+    cluster.read("read the cluster's lineage", ask).await
 }
 
 /// Identifies the cluster's log up to `index`, or up to its end for 0. Returns `None` for etcd, and before cluster

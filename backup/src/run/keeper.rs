@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use raftery_client::Session;
 use tokio::time::sleep;
 
 use super::RETRY_AFTER;
@@ -13,7 +14,7 @@ use super::monitor::Task;
 use super::order::Order;
 use super::recording::Recording;
 use crate::catalog::{Care, History, Moment, Object, Work};
-use crate::client::{Hash, Reads, Session};
+use crate::client::{Hash, Reads};
 use crate::fault::Fault;
 use crate::format::Header;
 use crate::name::{Kind, Name, now_rounded_up, stamp_of};

@@ -74,7 +74,7 @@ pub(super) async fn prove_last_write(recording: &Recording<'_>) -> Infallible {
     }
 }
 
-/// Keeps the receipt up to date. Succeeds only for members that are too old for one.
+/// Keeps the receipt up to date. Succeeds only while the cluster version is too low for one.
 async fn prepare(recording: &Recording<'_>, known: &mut Option<Verified>) -> Result<()> {
     let job = recording.job;
     let verified = if let Some(verified) = known {

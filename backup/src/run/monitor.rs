@@ -77,12 +77,6 @@ struct Facts {
 }
 
 impl Monitor {
-    /// Returns the monitor of a backup that also carries out this order.
-    #[must_use]
-    pub fn with_order(order: Order) -> Self {
-        Self::default().for_next_run(Some(order))
-    }
-
     /// Forgets the previous run of this process, and returns the monitor for the next one. Clones keep showing its state.
     #[must_use]
     pub fn for_next_run(&self, order: Option<Order>) -> Self {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use jiff::Timestamp;
+use raftery_client::Session;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
@@ -19,7 +20,7 @@ use crate::bucket::Bucket;
 use crate::catalog::{
     Bond, Care, Catalog, Cluster, Conflicts, History, Label, Link, Object, Standing,
 };
-use crate::client::{Cursor, Session};
+use crate::client::Cursor;
 use crate::format::{Fingerprint, Header, Revision};
 use crate::name::{HistoryId, Kind, Name};
 use crate::workplace::Workplace;

@@ -42,7 +42,7 @@ pub(super) async fn find<'a>(
             .rfind(|it| cluster.may_have_written(it)),
         // Whoever recovers a cluster that is down needs to know how far its backup reaches.
         Err(_) => catalog
-            .choose_for(job.bucket.owner(), None, Moment::Latest)
+            .choose(job.bucket.owner(), None, Moment::Latest)
             .ok(),
     };
     match newest {

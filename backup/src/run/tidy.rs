@@ -47,7 +47,9 @@ async fn remove_leftovers(
     let idle_for = retention.clamp(UPLOAD_IDLE_MIN, UPLOAD_IDLE_MAX);
     let owner = catalog.directory(tended).and_then(|it| it.owner());
     for history in catalog.directories().filter(|it| it.owner() == owner) {
-        job.bucket.remove_unfinished(history.id, idle_for).await?;
+        job.bucket
+            .remove_unfinished(Some(history.id), idle_for)
+            .await?;
     }
     for vacant in catalog.expired_directories(tended) {
         job.bucket.delete_labels(vacant).await?;

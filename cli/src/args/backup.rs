@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::{Arg, ArgGroup, Args, Subcommand};
 use jiff::Timestamp;
 use raftery_backup::catalog::Owner;
-use raftery_backup::name::HistoryId;
+use raftery_backup::catalog::name::HistoryId;
 
 use super::amounts::{duration, size};
 use super::history::SelectionArgs;
@@ -247,7 +247,7 @@ pub(crate) struct WaitArgs {
     /// backup.
     #[arg(long, value_name = "N", value_parser = revision, allow_negative_numbers = true)]
     pub(crate) revision: Option<i64>,
-    /// Has no effect.
+    /// Has no effect. The command line passes it to the backup pod, because one of 0.12.0 needs it.
     #[arg(long, hide = true, requires = "revision")]
     restorable: bool,
     /// Exit with 1 if the backup has not caught up within this timeout.

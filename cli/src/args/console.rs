@@ -15,7 +15,7 @@ use super::values::{Output, cluster_name};
 ///
 /// The command prints a local URL that contains an access token, and runs until you press Ctrl-C.
 /// The console has the permissions of your credentials. For a RaftCluster, the command sets up port
-/// forwarding itself. The members must run version 0.8.0 or later.
+/// forwarding itself.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
-use crate::colour;
+use crate::output::{fill, has_colours};
 
 /// Each heading begins with "Commands", by which the scripts in hack/ find the lists.
 const GROUPS: [(&str, &str); 6] = [
@@ -69,7 +69,7 @@ pub(super) fn exit(error: &clap::Error) -> ! {
     let (help, columns) = (error.render(), columns.unwrap_or(COLUMNS));
     let fit = |text: String| wrap(&text, columns).into_bytes();
     let _ = match error.kind() {
-        DisplayHelp if colour::is_wanted() => io::stdout().write_all(&fit(help.ansi().to_string())),
+        DisplayHelp if has_colours() => io::stdout().write_all(&fit(help.ansi().to_string())),
         DisplayHelp => io::stdout().write_all(&fit(help.to_string())),
         Incomplete => io::stderr().write_all(&fit(help.to_string())),
         _ => error.print(),
@@ -91,25 +91,8 @@ pub(super) fn wrap(help: &str, columns: usize) -> String {
             true => (rest.replace(" --", "\n--"), " \\"),
             false => (rest.replace(' ', "\n"), ""),
         };
-        let (indent, mut used) = (width(label) + end.len(), width(label));
-        text += label;
-        for word in words.split('\n') {
-            if used > indent && used + width(word) + end.len() > columns {
-                text = format!("{}{end}\n{:indent$}", text.trim_end(), "");
-                used = indent;
-            }
-            text = text + word + " ";
-            used += width(word) + 1;
-        }
-        text.truncate(text.trim_end_matches(' ').len());
+        text += fill(label, words.split('\n'), columns, end).trim_end();
         text.push('\n');
     }
     text
-}
-
-/// Counts the characters outside the escape sequences for colours.
-fn width(text: &str) -> usize {
-    let codes = text.split('\x1b').skip(1).filter_map(|it| it.find('m'));
-    let hidden: usize = codes.map(|end| end + 2).sum();
-    text.chars().count().saturating_sub(hidden)
 }

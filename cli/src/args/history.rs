@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, value_parser};
 use jiff::Timestamp;
-use raftery_backup::name::HistoryId;
+use raftery_backup::catalog::name::HistoryId;
 use raftery_client::Selection;
 use raftery_console::text::unescape_key;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use raftery_backup::name::HistoryId;
+use raftery_backup::catalog::name::HistoryId;
 
 use super::amounts::duration;
 use super::kube::KubeArgs;

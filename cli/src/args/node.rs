@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use raftery_client::{Endpoint, TlsFiles};
-use raftery_console::shell_quote;
+use raftery_config::shell_quote;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct NodeArgs {
@@ -47,6 +47,7 @@ impl NodeArgs {
             cacert: self.cacert.clone(),
             cert: self.cert.clone(),
             key: self.key.clone(),
+            skips_verification: self.insecure_skip_tls_verify,
         }
     }
 
@@ -56,7 +57,7 @@ impl NodeArgs {
         let wants_tls =
             (skips || self.insecure_transport == Some(false)) && !address.contains(":/");
         let scheme = if wants_tls { "https://" } else { "" };
-        Endpoint::parse_with(&format!("{scheme}{address}"), &self.files(), skips)
+        Endpoint::parse(&format!("{scheme}{address}"), &self.files())
     }
 
     /// Returns the TLS options that were typed, quoted for a shell, each after a space.

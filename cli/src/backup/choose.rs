@@ -20,7 +20,7 @@ pub(super) async fn run(args: &ChooseArgs) -> Result<()> {
     let catalog = shared::catalog(&bucket).await?;
     let failed = || format!("nothing was chosen in {}", bucket.url());
     let history = catalog
-        .choose(Some(args.history), Moment::Latest)
+        .choose(None, Some(args.history), Moment::Latest)
         .with_context(failed)?;
     ensure!(
         history.base_for(Moment::Latest).is_some(),

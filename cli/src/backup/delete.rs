@@ -16,10 +16,7 @@ pub(super) async fn run(args: &DeleteArgs, files: &FileArgs) -> Result<()> {
     let bucket = shared::open_for_names(&args.url)?;
     let catalog = shared::catalog(&bucket).await?;
     let url = printable(bucket.url());
-    let remove_unfinished = async || match args.history {
-        Some(history) => bucket.remove_unfinished(history, Duration::ZERO).await,
-        None => bucket.remove_all_unfinished().await,
-    };
+    let remove_unfinished = || bucket.remove_unfinished(args.history, Duration::ZERO);
     // A process that was killed during its first base has left nothing else.
     if catalog.directories().next().is_none()
         && args.yes

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use jiff::Timestamp;
+use raftery_backup::catalog::name::HistoryId;
 use raftery_backup::catalog::{Catalog, History, Link, Owner, Span};
-use raftery_backup::name::HistoryId;
 use serde::Serialize;
 
 use super::shared;

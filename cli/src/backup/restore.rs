@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use raftery_backup::catalog::Moment;
-use raftery_backup::client::{Purpose, Session};
 use raftery_backup::restore::{self, Activity, Choice, Outcome, Restored};
 use raftery_backup::run::{Monitor, restore_until_done};
 use raftery_backup::{Bucket, IfAbsent};
+use raftery_client::{Purpose, Session};
 
 use super::shared;
 use crate::args::{FileArgs, RestoreArgs, program};
@@ -78,7 +78,7 @@ async fn into_file(
         let place = progress.workplace(files.scratch_dir.as_deref())?;
         let file =
             PartFile::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-        let (restored, _) = restore::selection_into_file(
+        let (restored, _) = restore::into_file(
             bucket,
             &place,
             choice(args),

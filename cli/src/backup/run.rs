@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use raftery_backup::IfAbsent;
-use raftery_backup::client::{Purpose, Session};
 use raftery_backup::run::{self, Monitor, Order, Settings};
+use raftery_client::{Purpose, Session};
 
 use super::shared;
 use crate::args::{FileArgs, RunArgs};
@@ -63,7 +63,7 @@ pub(super) async fn run(args: RunArgs, files: &FileArgs) -> Result<()> {
     result.await.map_err(|error| anyhow!("{error:#}"))
 }
 
-/// The operator gives an order during a restore in place. Older binaries ignore both variables.
+/// The operator gives an order during a restore in place.
 fn order_text() -> String {
     let file = || std::fs::read_to_string(std::env::var_os("RAFTERY_BACKUP_ORDER_FILE")?).ok();
     let text = std::env::var("RAFTERY_BACKUP_ORDER").ok();

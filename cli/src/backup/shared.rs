@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use raftery_backup::catalog::name::HistoryId;
 use raftery_backup::catalog::{Catalog, History, Moment, Owner};
-use raftery_backup::name::HistoryId;
 use raftery_backup::run::Monitor;
 use raftery_backup::{Bucket, IfAbsent, Keys};
 use tokio::net::TcpListener;
@@ -116,7 +116,7 @@ pub(super) async fn catalog(bucket: &Bucket) -> Result<Catalog> {
 pub(super) fn histories(catalog: &Catalog, named: Option<HistoryId>) -> Result<Vec<&History>> {
     match named.is_none() && !catalog.histories.is_empty() {
         true => Ok(catalog.histories.iter().collect()),
-        false => Ok(vec![catalog.choose(named, Moment::Latest)?]),
+        false => Ok(vec![catalog.choose(None, named, Moment::Latest)?]),
     }
 }
 

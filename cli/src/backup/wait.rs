@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
+use raftery_backup::catalog::name::{Kind, Name};
 use raftery_backup::catalog::{Bond, Catalog, History, Moment};
-use raftery_backup::name::{Kind, Name};
 use tokio::time::{sleep, timeout};
 
 use super::shared;
@@ -100,7 +100,7 @@ fn success(
     if !catalog.candidates(owner).iter().any(is_own) {
         return Ok(None);
     }
-    let chosen = catalog.choose_for(owner, None, Moment::Latest).ok();
+    let chosen = catalog.choose(owner, None, Moment::Latest).ok();
     if chosen.is_none()
         && catalog
             .candidates(owner)
@@ -130,7 +130,7 @@ fn success(
         let moment = Moment::Revision(revision);
         history.base_for(moment).is_some()
             || (revision < history.highest_revision()
-                && catalog.choose_for(owner, None, moment).is_ok())
+                && catalog.choose(owner, None, moment).is_ok())
     };
     if is_restorable(revision) {
         return Ok(Some(format!("Revision {revision} can be restored.")));

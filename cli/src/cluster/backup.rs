@@ -1,12 +1,13 @@
 //! Describes the backup of a RaftCluster, and how to restore it after a lost quorum.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftery_config::shell_quote;
 use raftery_status::BackupStatus;
 use raftery_status::names::conditions::STALLED;
 use raftery_status::names::reasons::QUORUM_LOST;
 
 use super::resource::RaftCluster;
-use super::screen::{Screen, shell_quote};
+use super::screen::Screen;
 use crate::args::version_numbers;
 
 /// Members restore in place from this version on.

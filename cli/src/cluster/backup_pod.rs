@@ -10,6 +10,7 @@ use futures::StreamExt;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use raftery_backup::excerpt::Query;
+use raftery_config::shell_quote;
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
@@ -19,7 +20,6 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use super::api::ClusterApi;
 use super::evidence::CLUSTER_LABEL;
 use super::resource::RaftCluster;
-use super::screen::shell_quote;
 use crate::args::{KubeArgs, LocationArgs};
 use crate::output::printable_lines;
 use crate::progress::Progress;
@@ -99,7 +99,7 @@ impl BackupPod {
         out: &mut impl Write,
         progress: &Progress,
     ) -> Result<()> {
-        let (name, url, remedy) = (&self.name, &self.url, &self.remedy);
+        let (name, url) = (&self.name, &self.url);
         let mut errors = Vec::new();
         let show = |data: &[u8]| {
             errors.extend_from_slice(data);
@@ -122,10 +122,6 @@ impl BackupPod {
             .trim_start_matches("raftery: ")
         {
             "" => bail!("cannot read {url} in pod {name}: {error:#}"),
-            text if text.starts_with("error: unrecognized subcommand") => bail!(
-                "pod {name} cannot read selected keys, because it is older than Raftery 0.11.0. Upgrade the \
-                 RaftCluster or, {remedy}"
-            ),
             text => bail!("pod {name}: {text}"),
         }
     }

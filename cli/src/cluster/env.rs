@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::core::v1::Secret;
+use raftery_config::shell_quote;
 use raftery_status::ClientAccess;
 use tempfile::NamedTempFile;
 
 use super::api::ClusterApi;
 use super::resource::{Metadata, RaftCluster, User};
-use super::screen::{kubectl_options, shell_quote};
+use super::screen::kubectl_options;
 use crate::args::{EnvArgs, KubeArgs};
 use crate::output::printable;
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
+use raftery_config::shell_quote;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::change::{Change, Stamp};
@@ -20,7 +21,7 @@ use super::api::ClusterApi;
 use super::evidence::Evidence;
 use super::namespace::Namespace;
 use super::resource::RaftCluster;
-use super::screen::{Screen, shell_quote};
+use super::screen::Screen;
 use crate::args::FleetArgs;
 use crate::output::{count, printable};
 use crate::signals;

@@ -8,9 +8,10 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
-use k8s_openapi::ByteString;
 use kube::Config;
 use kube::config::{ExecAuthCluster, Kubeconfig};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
 use super::proxy;
 use crate::args::KubeArgs;
@@ -65,7 +66,15 @@ fn select(file: Kubeconfig, args: &KubeArgs) -> Result<(Config, Option<String>)>
         config.default_namespace = namespace;
     }
     let authorities = loaded.certificate_authority_data.as_deref();
-    config.root_cert = authorities.map(certificates).transpose()?;
+    let decode = |pem| {
+        CertificateDer::pem_slice_iter(pem)
+            .map(|it| it.map(|der| der.to_vec()))
+            .collect::<Result<_, _>>()
+    };
+    config.root_cert = authorities
+        .map(decode)
+        .transpose()
+        .context("invalid certificate of the server's CA")?;
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
     config.tls_server_name = cluster.tls_server_name;
     config.auth_info = user.and_then(|named| named.auth_info).unwrap_or_default();
@@ -74,19 +83,6 @@ fn select(file: Kubeconfig, args: &KubeArgs) -> Result<(Config, Option<String>)>
         exec.cluster = Some(loaded);
     }
     Ok((config, cluster.proxy_url))
-}
-
-/// Converts the certificates in a PEM text to DER.
-fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>> {
-    let text = String::from_utf8_lossy(pem);
-    let blocks = text.split("-----BEGIN CERTIFICATE-----").skip(1);
-    let decode = |block: &str| {
-        let base64 = block.split('-').next().unwrap_or_default();
-        let base64: String = base64.split_whitespace().collect();
-        serde_json::from_value(base64.into()).map(|ByteString(der)| der)
-    };
-    let decoded = blocks.map(decode).collect::<Result<_, _>>();
-    decoded.context("invalid certificate of the server's CA")
 }
 
 #[cfg(test)]

@@ -208,7 +208,7 @@ pub(super) fn takes_import(cluster: &RaftCluster, freshness: &Freshness<'_>) -> 
     ensure!(
         cluster.spec.bootstrap.manual.is_some() && !has_served,
         "{cluster} does not wait for an import. Create a new RaftCluster with \
-         `spec.bootstrap.manual: {{}}`, which requires an operator of 0.5.0 or later"
+         `spec.bootstrap.manual: {{}}`"
     );
     ensure!(
         !freshness.lacks_operator(),

@@ -1,9 +1,12 @@
 //! Chooses the proxy for the API server by the rules of kubectl, which are those of Go.
+//!
+//! The matcher of hyper-util differs from them: it knows no ports, and `.example.org` also covers `example.org`.
 
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, bail};
 use hyper::Uri;
+use ipnet::IpNet;
 
 /// Returns the proxy for a server. `configured` is the `proxy-url` of the kubeconfig, and `variable`
 /// reads the environment.
@@ -69,8 +72,8 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
     if entry == "*" {
         return true;
     }
-    if let Some((network, bits)) = entry.split_once('/') {
-        return is_in_network(host, network, bits).unwrap_or(false);
+    if let Ok(network) = entry.parse::<IpNet>() {
+        return address(host).is_some_and(|ip| network.contains(&ip));
     }
     let name = match entry.rsplit_once(':') {
         Some(_) if address(entry).is_some() => entry,
@@ -85,15 +88,6 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
         Some(parent) => host.ends_with(&format!(".{parent}")),
         None => !name.is_empty() && (host == name || host.ends_with(&format!(".{name}"))),
     }
-}
-
-fn is_in_network(host: &str, network: &str, bits: &str) -> Option<bool> {
-    let common_bits = match (address(host)?, address(network)?) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return None,
-    };
-    Some(common_bits >= bits.parse::<u32>().ok()?)
 }
 
 fn address(text: &str) -> Option<IpAddr> {

@@ -97,7 +97,7 @@ impl<'a> Choice<'a> {
     fn among_survivors(cluster: &'a RaftCluster, member: Option<&str>) -> Result<Self> {
         let recovery = cluster.status.recovery.as_ref().with_context(|| {
             format!(
-                "its status lists no survivors. An operator of 0.5.0 or later lists them once the \
+                "its status lists no survivors. The operator lists them once the \
                  quorum has been lost for 30 s, no member is still starting, and one with data \
                  responds; see {}",
                 cluster.kubectl("raftery status", &[])

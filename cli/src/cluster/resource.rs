@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use jiff::Timestamp;
+use raftery_config::shell_quote;
 pub(super) use raftery_status::MemberStatus as Member;
 use raftery_status::names::annotations::{RECOVER, REPLACE, RESTART, ROTATE_CA, TRANSFER};
 use raftery_status::names::conditions::{
@@ -23,8 +24,6 @@ use raftery_status::{
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::screen::shell_quote;
 
 /// The default of `spec.replicas`.
 const DEFAULT_REPLICAS: u32 = 3;
@@ -274,8 +273,8 @@ impl RaftCluster {
         requests.into_iter().flatten()
     }
 
-    /// Returns the way of access that the spec asks for. A cluster from the release e2a9e84 stays
-    /// without TLS until its spec says otherwise.
+    /// Returns the way of access that the spec asks for. A cluster that an operator has taken over
+    /// stays without TLS until its spec says otherwise.
     pub(super) fn client_access(&self) -> OpenEnum<ClientAccess> {
         let is_inherited =
             self.status.operator.takeover.is_some() && self.spec.tls.client_ca.is_none();

@@ -256,8 +256,7 @@ impl Session<'_> {
         ensure!(
             received.await?.is_some(),
             "the operator has not handled the annotation {RESTORE}={value}, which stays in \
-             place. Check that the operator is running, and that it and the CRD have version \
-             0.10.0 or later"
+             place. Check that the operator is running"
         );
         Ok(())
     }

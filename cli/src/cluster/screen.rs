@@ -1,10 +1,10 @@
 //! Lays out text for a terminal. Commands are enclosed in backticks and stay on one line, so that
 //! users can copy them.
 
-pub(super) use raftery_console::shell_quote;
+use raftery_config::shell_quote;
 
 use crate::args::{KubeArgs, program};
-use crate::output::{format_table, printable};
+use crate::output::{fill, format_table, printable};
 
 const COLUMNS: usize = 100;
 const KUBECTL: &str = "`kubectl ";
@@ -48,17 +48,12 @@ impl Screen {
 
     /// Like [`Self::paragraph`], for a text whose commands have all their options.
     pub(crate) fn final_paragraph(&mut self, label: &str, text: &str) {
-        let mut line = printable(label);
-        let indent = line.chars().count();
-        for word in words(&printable(text)) {
-            let used = line.chars().count();
-            if used > indent && used + word.chars().count() > COLUMNS {
-                self.line(&line);
-                line = " ".repeat(indent);
-            }
-            line = line + word + " ";
-        }
-        self.line(&line);
+        self.line(&fill(
+            &printable(label),
+            words(&printable(text)),
+            COLUMNS,
+            "",
+        ));
     }
 
     /// Adds a table. An empty cell shows a dash.

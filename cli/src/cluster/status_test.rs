@@ -96,16 +96,16 @@ fn a_full_cluster_shows_alarm_sizes_and_command() {
 }
 
 #[test]
-fn an_old_cluster_shows_the_command_for_its_takeover() {
-    let advice = "To start the takeover, run `kubectl annotate raftcluster demo`.";
+fn a_cluster_that_was_taken_over_stays_without_tls() {
+    let advice = "To continue, run `kubectl annotate raftcluster demo`.";
     let message = format!("it is old. {advice}");
-    let mut old = with_condition("Stalled", "True", "TakeoverRequired", &message);
+    let mut old = with_condition("Stalled", "True", "AnyReason", &message);
     let status = &mut old["status"];
     status["members"] = json!([]);
     status["plan"] = json!("it is old");
     status["advice"] = json!(advice);
     status["clientAccess"] = json!("Plaintext");
-    status["operator"]["takeover"] = json!("Waiting");
+    status["operator"]["takeover"] = json!("Done");
     let text = output_with("status", &[&old], &agreeing());
     assert_contains(&text, &format!("Plan: it is old Next: {advice}"));
     assert_contains(&text, "Clients: Plaintext");

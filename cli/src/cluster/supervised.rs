@@ -9,9 +9,8 @@ use anyhow::{Context, Result, anyhow};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, Purpose, User};
-use raftery_console::{
-    Cluster, Finding, Invocation, Level, RaftClusterName, Supervision, shell_quote,
-};
+use raftery_config::shell_quote;
+use raftery_console::{Cluster, Finding, Invocation, Level, RaftClusterName, Supervision};
 use raftery_status::names::conditions::{
     BACKUP_CURRENT, DISASTER_RECOVERY_READY, LEDGER_EXPORTED, RECONCILING, RESTORE_SUCCEEDED,
     STALLED, STORAGE_FITS, WRITABLE,

@@ -28,8 +28,6 @@ pub(super) struct Dossier {
     pub(super) served: Vec<ServedResponse>,
     /// The slow requests and the actions of the period, each with the name of its member.
     pub(super) requests: Vec<(String, RequestsResponse)>,
-    /// The names of the members that run a version before 0.11.0.
-    pub(super) old_members: Vec<String>,
     /// A member has refused to return its slow requests and actions to this user.
     pub(super) lacks_root: bool,
     pub(super) events: Vec<Event>,
@@ -81,18 +79,14 @@ impl Dossier {
         self.events = records.events;
     }
 
-    /// `old_members` must already say whether this member is one.
     pub(super) fn add_served(&mut self, name: &str, mut served: ServedResponse) {
         let from_ms = self.from_ms;
         served.failures.retain(|it| it.until_unix_ms >= from_ms);
         (served.alarms).retain(|it| it.until_unix_ms.is_none_or(|ms| ms >= from_ms));
-        let is_old = self.old_members.iter().any(|it| it == name);
-        let samples = Content::Figures(figures::samples(&served, is_old));
+        let samples = Content::Figures(figures::samples(&served));
         self.add(&format!("{name}.requests.csv"), samples);
-        if !is_old {
-            let failures = Content::Json(figures::failures(&served));
-            self.add(&format!("{name}.failures.json"), failures);
-        }
+        let failures = Content::Json(figures::failures(&served));
+        self.add(&format!("{name}.failures.json"), failures);
         self.served.push(served);
     }
 

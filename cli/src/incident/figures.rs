@@ -10,17 +10,15 @@ use serde_json::{Value, json};
 const HEADINGS: &str = "at_unix_ms,span_ms,requests,p99_micros,failed_requests,fsyncs,fsync_mean_micros,\
     fsync_p99_micros,cpu_ms,throttled_ms,resident_bytes,total_bytes,memory_refusals,connection_refusals\n";
 
-/// Returns CSV. For a member before 0.11.0, the columns that it does not measure are empty.
-pub(super) fn samples(served: &ServedResponse, is_old: bool) -> String {
+/// Returns CSV.
+pub(super) fn samples(served: &ServedResponse) -> String {
     let mut text = HEADINGS.to_owned();
     for it in &served.samples {
-        let always = [
+        let cells = [
             it.at_unix_ms,
             it.span_ms.into(),
             it.requests.into(),
             it.p99_micros.into(),
-        ];
-        let newer = [
             it.failed_requests.into(),
             it.syncs.into(),
             it.sync_mean_micros.into(),
@@ -32,12 +30,7 @@ pub(super) fn samples(served: &ServedResponse, is_old: bool) -> String {
             it.memory_refusals.into(),
             it.connection_refusals.into(),
         ];
-        let newer = newer.map(|it| match is_old {
-            true => String::new(),
-            false => it.to_string(),
-        });
-        let always = always.map(|it| it.to_string());
-        text += &format!("{},{}\n", always.join(","), newer.join(","));
+        text += &format!("{}\n", cells.map(|it| it.to_string()).join(","));
     }
     text
 }

@@ -25,17 +25,11 @@ use crate::progress::Progress;
 
 /// The time limit for each part of a member.
 const PART_TIMEOUT: Duration = Duration::from_secs(15);
+const UNSUPPORTED: &str = "it is etcd, or a member that must be upgraded to 0.11.0 or later";
 
 pub(super) enum Members {
     Endpoints(Rc<dyn Cluster>, NodeArgs),
     Pods(Rc<SupervisedCluster>),
-}
-
-/// The response of a member to the request for its slow requests and administrative actions.
-enum Requests {
-    Returned(RequestsResponse),
-    Denied,
-    Unsupported,
 }
 
 impl Members {
@@ -74,13 +68,17 @@ impl Members {
                     .names
                     .extend(former.map(|it| (MemberId(it.id), it.name)));
             }
+            // The samples of such a member would claim that no request has failed.
+            let served = match &requests {
+                Err(error) if error.to_string() == UNSUPPORTED => Err(anyhow!(UNSUPPORTED)),
+                Ok(_) | Err(_) => served,
+            };
             match dossier.expect(
                 &format!("the slow requests and actions of {name}"),
                 requests,
             ) {
-                Some(Requests::Returned(requests)) => dossier.add_requests(name, requests),
-                Some(Requests::Denied) => dossier.lacks_root = true,
-                Some(Requests::Unsupported) => dossier.old_members.push(name.clone()),
+                Some(Some(requests)) => dossier.add_requests(name, requests),
+                Some(None) => dossier.lacks_root = true,
                 None => {}
             }
             if let Some(served) = dossier.expect(&format!("the request history of {name}"), served)
@@ -142,7 +140,7 @@ impl Members {
             dossier.add("status.json", Content::Json(findings::document(overview)));
         }
         dossier.overview = overview;
-        // Metrics and ledger need no login, and older members have them too.
+        // Metrics and ledger need no login.
         if addresses.is_empty() {
             let host = |url: &str| url.rsplit(['/', '@']).next().unwrap_or(url).to_owned();
             let named = self.cluster().addresses(Vec::new()).into_iter();
@@ -180,7 +178,8 @@ impl Members {
         Ok(all)
     }
 
-    async fn requests(&self, address: &str) -> Result<Requests> {
+    /// Returns `None` if the user lacks the role root.
+    async fn requests(&self, address: &str) -> Result<Option<RequestsResponse>> {
         let cluster = self.cluster();
         let mut connection = cluster.connect(address).await?;
         let ask = async |channel| {
@@ -189,9 +188,8 @@ impl Members {
                 .await
         };
         match connection.call_as(cluster.user(), ask).await {
-            Ok(response) => Ok(Requests::Returned(response.into_inner())),
-            Err(status) if status.code() == Code::Unimplemented => Ok(Requests::Unsupported),
-            Err(status) if is_denial(&status) => Ok(Requests::Denied),
+            Ok(response) => Ok(Some(response.into_inner())),
+            Err(status) if is_denial(&status) => Ok(None),
             Err(status) => Err(explain(&status)),
         }
     }
@@ -219,7 +217,7 @@ impl Members {
 
 fn explain(status: &Status) -> anyhow::Error {
     match status.code() {
-        Code::Unimplemented => anyhow!("the member runs a version that does not provide this"),
+        Code::Unimplemented => anyhow!(UNSUPPORTED),
         _ => anyhow!(describe(status)),
     }
 }

@@ -71,13 +71,6 @@ fn gaps(dossier: &Dossier) -> Vec<String> {
     if dossier.story.span().is_none() {
         gaps.push("Outages and elections are unknown, because no ledger is available.".to_owned());
     }
-    if !dossier.old_members.is_empty() {
-        gaps.push(format!(
-            "Versions before 0.11.0 record no failed requests, fsync latency, CPU throttling, alarms, slow requests \
-             or administrative actions. This applies to {}.",
-            and(dossier.old_members.iter().cloned())
-        ));
-    }
     if dossier.now_ms - dossier.from_ms > KEPT_MS {
         gaps.push("Members keep their records for only twelve hours.".to_owned());
     }

@@ -155,7 +155,8 @@ impl Story {
     fn follow(&mut self, member: MemberId, batch: &LedgerBatch) {
         let own = || batch.verdicts.iter().filter(move |it| it.member == member);
         let mut is_good = own().all(|it| it.reason != Reason::NotMeasured);
-        // A distant leader gets `slow_links`. Before 0.10.0 a distant follower did, too, and nothing else.
+        // A distant leader gets `slow_links`. In batches that releases before 0.10.0 have stored, a distant follower has
+        // only that verdict.
         let may_be_distant = match member == leader(batch) {
             true => self.is_leader_distant(batch),
             false => own().count() == 1,

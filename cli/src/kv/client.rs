@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use raftery_client::{Authorized, Failure, Members, Purpose, Session};
+use raftery_client::{Authorized, Members, Purpose, Session};
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb::MemberListRequest;
 use raftery_proto::etcdserverpb::cluster_client::ClusterClient;
 use tokio::time::Instant;

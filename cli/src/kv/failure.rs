@@ -1,8 +1,8 @@
 //! Says what the user can do about the errors of requests.
 
 use anyhow::{Error, anyhow};
-use raftery_client::{Advice, Failure, describe};
-use raftery_proto::QUOTA_TRAILER;
+use raftery_client::{Advice, describe};
+use raftery_proto::{Failure, QUOTA_TRAILER};
 use tonic::Status;
 
 pub(super) const MANAGED_ADVICE: &str = "To add or remove members, change spec.replicas of the RaftCluster. \

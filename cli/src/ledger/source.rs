@@ -9,8 +9,7 @@ use crate::node::Node;
 use crate::progress::Progress;
 use crate::target::{self, Addresses};
 
-/// The second choice. It is the only port on which release e2a9e84 serves the ledger, so scripts for
-/// that release forward no other.
+/// The second choice. A member can serve its ledger there without TLS.
 const METRICS_PORT: u16 = 2381;
 
 pub(super) async fn find(args: &LedgerArgs, progress: &Progress) -> Result<Node> {

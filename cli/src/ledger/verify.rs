@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::args::Output;
 use crate::node::{LedgerReader, Node};
-use crate::{output, renamed};
+use crate::output;
 
 /// The result of `raftery ledger verify`, as it is printed.
 #[derive(Debug, Default, Serialize)]
@@ -52,7 +52,6 @@ enum Difference {
     Changed {
         #[serde(flatten)]
         place: Place,
-        #[serde(flatten, serialize_with = "renamed::has_valid_hash")]
         has_valid_hash: bool,
     },
     /// MongoDB has a document of this cluster that belongs to no batch.

@@ -131,7 +131,7 @@ fn a_document_of_schema_2_matches_unless_it_was_edited() {
     assert_eq!(compared.matching, 2);
     let changed = serde_json::json!([{
         "what": "changed", "collection": "rewards", "index": 11, "ordinal": 0,
-        "has_valid_hash": false, "its_hash_fits": false,
+        "has_valid_hash": false,
     }]);
     assert_eq!(serde_json::to_value(compared.differences).unwrap(), changed);
 }

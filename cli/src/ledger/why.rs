@@ -7,13 +7,13 @@ use raftery_behaviour::{MemberId, Scoring, share_kept};
 use raftery_ledger::{
     Ledger, LedgerRow, MemberJson, RETAINED_BATCHES_MAX, StandingJson, VerdictJson,
 };
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::history::{History, Selection, time_range};
 use super::{display_name, evidence};
 use crate::args::{LedgerWhyArgs, Output};
 use crate::node::Node;
-use crate::{output, renamed};
+use crate::output;
 
 /// The explanation of a member's score, as it is printed.
 #[derive(Debug, PartialEq, Serialize)]
@@ -40,7 +40,7 @@ struct ReasonSum {
     /// The sum of the points when they were given.
     points: i64,
     /// The part of these points that still counts in the current score.
-    #[serde(flatten, serialize_with = "renamed::points_now")]
+    #[serde(flatten, serialize_with = "with_alias")]
     points_now: f64,
 }
 
@@ -58,8 +58,13 @@ struct VerdictStreak {
     at_unix_ms: u64,
     windows: u64,
     /// The part of the points that still counts in the current score.
-    #[serde(flatten, serialize_with = "renamed::points_now")]
+    #[serde(flatten, serialize_with = "with_alias")]
     points_now: f64,
+}
+
+/// Writes `points_now` under both of its documented names.
+fn with_alias<S: Serializer>(points: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map([("points_now", points), ("weighs", points)])
 }
 
 pub(super) async fn run(node: &Node, output: Output, args: LedgerWhyArgs) -> Result<()> {

@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 
 use anyhow::{Result, bail, ensure};
-use raftery_client::{Authorized, Failure, MESSAGE_BYTES_MAX, Session, is_denial};
+use raftery_client::{Authorized, MESSAGE_BYTES_MAX, Session, is_denial};
+use raftery_proto::Failure;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::etcdserverpb::{StatusRequest, TxnRequest};
 use raftery_proto::quotas::quotas_client::QuotasClient;

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use raftery_client::{Authorized, Failure, MESSAGE_BYTES_MAX, describe, describe_denial};
-use raftery_proto::QUOTA_TRAILER;
+use raftery_client::{Authorized, MESSAGE_BYTES_MAX, describe, describe_denial};
 use raftery_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::request_op::Request;
@@ -13,6 +12,7 @@ use raftery_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
 use raftery_proto::mvccpb::KeyValue;
+use raftery_proto::{Failure, QUOTA_TRAILER};
 use tonic::Status;
 
 /// Longer than the members' own timeout, so that a write has usually ended before it is repeated.

@@ -112,9 +112,6 @@ async fn download(
 fn explain(status: &Status, is_quarantined: bool) -> Failure {
     let is_from_member = std::error::Error::source(status).is_none();
     match status.code() {
-        Code::Unimplemented => {
-            Failure::Member("it sends no snapshots; Raftery does from version 0.5.0 on".to_owned())
-        }
         code if is_from_member && (is_quarantined || code == Code::Unavailable) => {
             Failure::Unconfirmed(describe(status))
         }

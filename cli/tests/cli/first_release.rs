@@ -20,9 +20,10 @@ use tokio::process::Command;
 
 use crate::mock::serve;
 
-/// Answers like the node that wrote the sample.
+/// Answers like a node that has converted the data of the sample.
 pub(crate) async fn page(query: Query<HashMap<String, u64>>) -> Json<Value> {
-    let mut page = sample::json()["ledger"].take();
+    let text = sample::json()["ledger"].to_string();
+    let mut page: Value = serde_json::from_str(&text.replace("fillings", "disk_fills")).unwrap();
     let rows = page["rows"].as_array_mut().unwrap();
     match query.get("last") {
         Some(last) => *rows = rows.split_off(rows.len().saturating_sub(*last as usize)),

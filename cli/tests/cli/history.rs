@@ -40,7 +40,6 @@ const HISTORY: &str = "0001-c2ba676139c1a268";
 enum Pod {
     Healthy,
     Truncating,
-    Old,
 }
 
 struct Silent;
@@ -122,12 +121,9 @@ async fn history(pod: Pod, flags: &[&str]) -> Result<Output> {
     .await
 }
 
-async fn kubelet(pod: Pod, mut words: Vec<String>, request: Request) -> Result<()> {
+async fn kubelet(pod: Pod, words: Vec<String>, request: Request) -> Result<()> {
     let socket = TokioIo::new(hyper::upgrade::on(request).await?);
     let mut socket = WebSocketStream::from_raw_socket(socket, Role::Server, None).await;
-    if pod == Pod::Old {
-        words[2] += "-unknown";
-    }
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
     let mut output = command
         .env_clear()
@@ -160,13 +156,8 @@ async fn the_backup_pod_sends_all_changes_or_fails() -> Result<()> {
             && table.contains("2026-12-27T06:25"),
         "{table}"
     );
-    for (pod, expected) in [
-        (Pod::Truncating, "is incomplete"),
-        (Pod::Old, "older than Raftery 0.11.0"),
-    ] {
-        let error = complaint(history(pod, &named).await?)?;
-        assert!(error.contains(expected), "{error}");
-    }
+    let error = complaint(history(Pod::Truncating, &named).await?)?;
+    assert!(error.contains("is incomplete"), "{error}");
     let output = history(Pod::Healthy, &[]).await?;
     let warning = String::from_utf8(output.stderr.clone())?;
     assert!(warning.contains("no history of cluster"), "{warning}");

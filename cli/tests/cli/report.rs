@@ -2,13 +2,16 @@
 
 use anyhow::Result;
 use axum::extract::RawQuery;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use jiff::Timestamp;
+use raftery_proto::insight::{Sample, ServedResponse};
 use serde_json::json;
 use tokio::process::Command;
+use tonic::Code;
 
 use crate::first_release::page;
+use crate::member::{answer, sending, snapshot};
 use crate::mock::{certificates_for, printed, raftery, serve};
 use crate::port_forward::{SERVICE, api_server, secret, serve_member};
 
@@ -86,6 +89,36 @@ async fn a_report_has_events_and_logs_but_no_secrets() -> Result<()> {
         for text in ["PLANTED", "PRIVATE KEY", "container=sidecar"] {
             assert!(!all.contains(text), "{text} is in {all}");
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_member_that_counts_no_failures_must_be_upgraded() -> Result<()> {
+    let served = ServedResponse {
+        samples: vec![Sample::default()],
+        ..ServedResponse::default()
+    };
+    let served = post(async move || answer(&[served], Code::Ok));
+    let member = sending(&snapshot(&[]), 1, true)
+        .route("/raftery.insight.v1.Insight/Served", served)
+        .route("/metrics", get("raftery_score 7"))
+        .fallback(async || answer::<Sample>(&[], Code::Unimplemented));
+    let (url, dir) = (serve(member).await?, tempfile::tempdir()?);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftery"));
+    command.env_clear().current_dir(&dir);
+    let page = printed(
+        command
+            .args(["report", "--endpoint", &url])
+            .output()
+            .await?,
+    )?;
+    let page = Vec::from_iter(page.split_whitespace()).join(" ");
+    for text in [
+        "Failed requests and latency are unknown",
+        "must be upgraded to 0.11.0 or later",
+    ] {
+        assert!(page.contains(text), "{text} is not in {page}");
     }
     Ok(())
 }

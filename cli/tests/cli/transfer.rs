@@ -178,7 +178,7 @@ async fn a_wrong_target_is_reported_before_the_file_is_read() -> Result<()> {
     let (well, etcd) = (serve(cluster.member(9)).await?, serve(Router::new()).await?);
     for (endpoint, line, expected) in [
         (CLOSED, "import a.db", "check that --endpoint"),
-        (&etcd, "import a.db", "it is etcd, Raftery older than 0.5.0"),
+        (&etcd, "import a.db", "it is etcd, or not a client port"),
         (&secure, "import a.db", "A port with TLS needs https://"),
         (&secure, "import a.db --cacert other.crt", "check --cacert"),
         (&well, "import a.db", "cannot import a.db: it is"),

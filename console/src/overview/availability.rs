@@ -272,7 +272,7 @@ impl Sightings {
 /// The log of a quarantined member cannot be compared with the others.
 fn with_newest_log(mut views: Vec<&MemberResponse>) -> Option<&MemberResponse> {
     views.retain(|it| !is_quarantined(it));
-    // Members before 0.11.0 don't report their last entry.
+    // A member that reports no last entry may have the newest log. A wrong choice would lose writes.
     let is_comparable = views.len() == 1 || views.iter().all(|it| it.last_index > 0);
     let best =
         (views.into_iter().rev()).max_by_key(|it| (it.last_term, it.last_index, may_vote(it)));

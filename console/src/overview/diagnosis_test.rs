@@ -351,7 +351,7 @@ fn a_healthy_cluster_has_no_warning() {
                 .iter_mut()
                 .for_each(|it| it.round_trip_micros = Some(70_000));
         },
-        // Members of 0.10.0.
+        // Members that report no figures.
         |it| (it.recent, it.certificates) = (None, Vec::new()),
     ];
     for edit in harmless {

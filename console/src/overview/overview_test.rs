@@ -231,7 +231,7 @@ fn each_reason_against_writes_is_named() {
 }
 
 #[test]
-fn a_refused_login_an_older_member_and_a_new_one_are_not_taken_for_dead() {
+fn a_refused_login_and_a_new_member_are_not_taken_for_dead() {
     let refused = sightings(&Status::unauthenticated("cannot log in"), 1, |_| false).overview();
     assert_says(
         &refused,
@@ -239,12 +239,6 @@ fn a_refused_login_an_older_member_and_a_new_one_are_not_taken_for_dead() {
         ["Refuses the login"; 3],
     );
     assert_eq!(refused.findings, []);
-    let older = sightings(&Status::unimplemented(""), 1, |view| view.id != 3).overview();
-    assert_says(
-        &older,
-        "Clients can write",
-        ["Healthy", "Healthy", "Older version"],
-    );
     let added = overview(1, |view| {
         view.members[2] = Peer {
             id: 3,

@@ -3,7 +3,7 @@
 use raftery_behaviour::MemberId;
 use raftery_client::is_denial;
 use raftery_proto::insight::{MemberResponse, Peer};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::histories::ROLLBACK_RUNBOOK;
 use super::remedies::DOWN_RUNBOOK;
@@ -96,10 +96,6 @@ impl Sightings {
             && !(self.confirmed().is_some() && (leads || is_pinged));
         match (is_heard.unwrap_or(leads || is_pinged) && !is_gone, failure) {
             (_, Some(status)) if is_denial(status) => plain("Refuses the login", ""),
-            (_, Some(status)) if status.code() == Code::Unimplemented => plain(
-                "Older version",
-                "Only members of version 0.8.0 or later report their status.",
-            ),
             (true, None) => plain("Not queried", "This command has not reached it yet."),
             (true, Some(status)) => plain(
                 "No access",

@@ -27,7 +27,6 @@ pub struct Vitals {
 }
 
 impl Vitals {
-    /// Returns `None` for a member before 0.11.0.
     pub(super) fn of(view: &MemberResponse) -> Option<Self> {
         let (recent, process) = (view.recent?, view.process?);
         Some(Self {

@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use std::fmt::Write;
 use std::sync::LazyLock;
 
+use prost::encoding::decode_varint;
+
 use super::{DEPTH_MAX, FORMATTED_BYTES_MAX};
 use crate::text::{escape_key, escape_value, is_control};
 
@@ -173,28 +175,16 @@ fn fields(mut bytes: &[u8]) -> impl Iterator<Item = (u64, Wire<'_>)> {
 }
 
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Wire<'a>)> {
-    let tag = take_varint(bytes)?;
+    let tag = decode_varint(bytes).ok()?;
     let wire = match tag & 7 {
-        0 => Wire::Varint(take_varint(bytes)?),
+        0 => Wire::Varint(decode_varint(bytes).ok()?),
         1 => Wire::Fixed(bytes.split_off(..8)?),
         2 => {
-            let length = usize::try_from(take_varint(bytes)?).ok()?;
+            let length = usize::try_from(decode_varint(bytes).ok()?).ok()?;
             Wire::Bytes(bytes.split_off(..length)?)
         }
         5 => Wire::Fixed(bytes.split_off(..4)?),
         _ => return None,
     };
     (tag >= 8).then_some((tag >> 3, wire))
-}
-
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }

@@ -96,7 +96,7 @@ pub(crate) fn check_plain_restore<'a>(
     catalog: &'a Catalog,
     owner: Option<&Owner>,
 ) -> Option<&'a History> {
-    let chosen = catalog.choose_for(owner, None, Moment::Latest).ok()?;
+    let chosen = catalog.choose(owner, None, Moment::Latest).ok()?;
     let owner_of = |it: &History| world.writers[&it.id].owner.as_ref();
     let with_data = || {
         catalog

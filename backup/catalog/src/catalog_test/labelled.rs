@@ -22,7 +22,7 @@ fn cluster(id: u64, name: &str, revision: i64) -> Cluster {
 
 fn restored(id: u64, name: &str, catalog: &Catalog) -> Cluster {
     let history = catalog
-        .choose_for(owner(name).as_ref(), None, Moment::Latest)
+        .choose(owner(name).as_ref(), None, Moment::Latest)
         .unwrap();
     let to = catalog.marked_revision(history.id, history.highest_revision(), false);
     Cluster {
@@ -51,12 +51,7 @@ fn first_backup(cluster: &Cluster) -> Catalog {
 }
 
 fn chosen(catalog: &Catalog, name: &str, moment: Moment) -> Option<HistoryId> {
-    Some(
-        catalog
-            .choose_for(owner(name).as_ref(), None, moment)
-            .ok()?
-            .id,
-    )
+    Some(catalog.choose(owner(name).as_ref(), None, moment).ok()?.id)
 }
 
 /// Restored clusters carry their marks for life.

@@ -99,7 +99,11 @@ fn spans_flaws_and_choices_agree_with_a_search() {
                 expected,
                 "{case}"
             );
-            assert_eq!(catalog.choose(None, moment).is_ok(), expected, "{case}");
+            assert_eq!(
+                catalog.choose(None, None, moment).is_ok(),
+                expected,
+                "{case}"
+            );
             let is_missing = revision > oldest
                 && revision <= history.highest_revision()
                 && !has_changes(&history, revision);

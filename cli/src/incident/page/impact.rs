@@ -70,7 +70,6 @@ fn summary(dossier: &Dossier, affected: usize) -> String {
     }
     let requests = count(total(dossier, whole, |it| it.requests), "request");
     let failed = match failed(dossier, whole) {
-        0 if knows_no_failures(dossier) => "an unknown number of failures".to_owned(),
         0 => "no failures".to_owned(),
         failed => count(failed, "failure"),
     };
@@ -123,7 +122,7 @@ fn errors(dossier: &Dossier, period: Period, redactor: &Redactor) -> Vec<String>
         lines.push(format!("The members refused or closed {connections}."));
     }
     if lines.is_empty() {
-        lines.push(match knows_no_failures(dossier) {
+        lines.push(match dossier.served.is_empty() {
             true => "Unknown.".to_owned(),
             false => "None were recorded.".to_owned(),
         });
@@ -218,8 +217,4 @@ fn failed(dossier: &Dossier, period: Period) -> u64 {
 fn total(dossier: &Dossier, period: Period, measure: fn(&Sample) -> u32) -> u64 {
     let samples = period.samples(dossier);
     samples.map(|(_, it)| u64::from(measure(it))).sum()
-}
-
-fn knows_no_failures(dossier: &Dossier) -> bool {
-    dossier.old_members.len() >= dossier.served.len()
 }

@@ -286,23 +286,18 @@ fn slow_requests_appear_without_their_keys() {
 #[test]
 fn the_page_says_what_it_cannot_know() {
     let mut dossier = cluster(|_, _| {});
-    dossier.old_members = ["m1", "m2", "m3"].map(str::to_owned).into();
     (dossier.lacks_root, dossier.now_ms) = (true, 13 * HOUR_MS);
     assert_says(
         &dossier,
         &[
-            "an unknown number of failures",
             "This record is incomplete",
             "Outages and elections are unknown",
-            "Versions before 0.11.0 record no failed requests",
-            "This applies to m1, m2 and m3.",
             "only twelve hours",
             "only a user with the role root",
         ],
     );
-    let csv = |is_old| crate::incident::figures::samples(&dossier.served[0], is_old);
-    assert!(csv(true).contains("\n2000,2000,10,5000,,,,,,,,,,\n"));
-    assert!(csv(false).contains("\n2000,2000,10,5000,0,10,1000,0,0,0,0,0,0,0\n"));
+    let csv = crate::incident::figures::samples(&dossier.served[0]);
+    assert!(csv.contains("\n2000,2000,10,5000,0,10,1000,0,0,0,0,0,0,0\n"));
     assert_says(
         &Dossier::default(),
         &["Failed requests and latency are unknown"],
