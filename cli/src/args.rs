@@ -12,8 +12,7 @@ mod guesses;
 mod habits;
 mod help;
 mod history;
-mod in_place;
-mod incident;
+mod import;
 mod kube;
 mod kv;
 mod ledger;
@@ -23,12 +22,15 @@ mod mongodb;
 mod moving;
 mod node;
 mod quota;
+mod report;
+mod restore;
 mod rewind;
 mod shared;
+mod snapshot;
 mod status;
 mod subject;
+mod target;
 mod time;
-mod transfer;
 mod values;
 
 use std::ffi::{OsStr, OsString};
@@ -44,12 +46,11 @@ pub(crate) use self::backup::{
     RestoreArgs, RunArgs, VerifyArgs, WaitArgs,
 };
 pub(crate) use self::client::{ClientArgs, Consistency, WriteOut};
-pub(crate) use self::cluster::{ClusterCommand, EnvArgs, MemberArgs, RecoverArgs, ReportArgs};
+pub(crate) use self::cluster::{ClusterCommand, EnvArgs, MemberArgs, RecoverArgs, ViewArgs};
 pub(crate) use self::console::{ConsoleArgs, SubjectArgs, UsageArgs};
 pub(crate) use self::fleet::{FleetArgs, UpgradeArgs, version_numbers};
 pub(crate) use self::history::{HistoryArgs, SourceArgs};
-pub(crate) use self::in_place::InPlaceArgs;
-pub(crate) use self::incident::IncidentArgs;
+pub(crate) use self::import::ImportArgs;
 pub(crate) use self::kube::{ClusterArgs, KubeArgs};
 pub(crate) use self::kv::{
     CompactArgs, DelArgs, GetArgs, KvCommand, Order, PutArgs, RangeArgs, SortBy, WatchArgs,
@@ -64,12 +65,13 @@ pub(crate) use self::mongodb::MongodbArgs;
 pub(crate) use self::moving::MoveArgs;
 pub(crate) use self::node::NodeArgs;
 pub(crate) use self::quota::{QuotaCommand, QuotaSetArgs};
+pub(crate) use self::report::ReportArgs;
+pub(crate) use self::restore::InPlaceArgs;
 pub(crate) use self::rewind::RewindArgs;
+pub(crate) use self::snapshot::{SnapshotCommand, SnapshotSaveArgs, SnapshotStatusArgs};
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
-pub(crate) use self::transfer::{
-    ImportArgs, SnapshotCommand, SnapshotSaveArgs, SnapshotStatusArgs, TargetArgs,
-};
+pub(crate) use self::target::TargetArgs;
 pub(crate) use self::values::Output;
 
 const HELP_EXAMPLES: &str = "\
@@ -232,7 +234,7 @@ Examples:
   raftery snapshot status backup.db"
     )]
     Snapshot(SnapshotCommand),
-    Report(Box<IncidentArgs>),
+    Report(Box<ReportArgs>),
     Console(Box<ConsoleArgs>),
     Playground(raftery_playground::PlaygroundArgs),
     Usage(Box<UsageArgs>),

@@ -18,17 +18,17 @@ mod kubeconfig;
 mod look;
 mod namespace;
 mod origin;
-mod overview;
 pub(crate) mod pods;
 mod proxy;
 pub(crate) mod records;
 pub(crate) mod recover;
 mod recovery;
-mod report;
 mod request;
 mod resource;
 pub(crate) mod restore;
 pub(crate) mod screen;
+mod status;
+mod status_all;
 pub(crate) mod supervised;
 mod user;
 
@@ -49,7 +49,7 @@ use self::namespace::Namespace;
 use self::request::Request;
 use self::resource::RaftCluster;
 use self::screen::Screen;
-use crate::args::{ClusterCommand, DirectArgs, Failure, Output, ReportArgs};
+use crate::args::{ClusterCommand, DirectArgs, Failure, Output, ViewArgs};
 use crate::output;
 use crate::progress::Progress;
 
@@ -57,7 +57,7 @@ use crate::progress::Progress;
 const ATTEMPTS_MAX: usize = 5;
 
 /// Shows one RaftCluster.
-type Report = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
+type View = fn(&RaftCluster, &Freshness<'_>, &mut Screen);
 
 /// The status at one moment.
 pub(crate) struct Shown {
@@ -153,15 +153,15 @@ fn evaluate(
         ClusterCommand::Status { view: args, .. }
             if args.all_namespaces && !judged.is_empty() && args.output == Output::Table =>
         {
-            overview::show(&judged, screen);
+            status_all::show(&judged, screen);
             return Ok(None);
         }
         ClusterCommand::Status { view: args, .. } => {
-            return show(args, &judged, report::status, screen);
+            return show(args, &judged, status::status, screen);
         }
-        ClusterCommand::Plan(args) => return show(args, &judged, report::plan, screen),
+        ClusterCommand::Plan(args) => return show(args, &judged, status::plan, screen),
         ClusterCommand::Members { view: args, .. } => {
-            return show(args, &judged, report::members, screen);
+            return show(args, &judged, status::members, screen);
         }
         ClusterCommand::Replace { target, force, .. } => {
             let (cluster, member) = namespace.member(target)?;
@@ -177,11 +177,11 @@ fn evaluate(
     Ok(Some(request))
 }
 
-/// Shows each cluster in the chosen format. A report makes no request.
+/// Shows each cluster in the chosen format. That makes no request.
 fn show(
-    args: &ReportArgs,
+    args: &ViewArgs,
     clusters: &[(&RaftCluster, Freshness<'_>)],
-    report: Report,
+    view: View,
     screen: &mut Screen,
 ) -> Result<Option<Request>> {
     if args.output != Output::Table {
@@ -202,7 +202,7 @@ fn show(
             screen.section();
             screen.paragraph("", &format!("{cluster}:"));
         }
-        report(cluster, freshness, screen);
+        view(cluster, freshness, screen);
     }
     Ok(None)
 }

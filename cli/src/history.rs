@@ -1,7 +1,7 @@
 //! `raftery history`: the changes of some keys. The backup comes first, because it has exact times, and the cluster
 //! provides the revisions that the backup lacks.
 
-mod report;
+mod result;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use raftery_backup::excerpt::{Excerpt, Wanted};
 use raftery_client::{Change, LONG_CALL_TIMEOUT, RevisionTimes, Selection, Summary, replay};
 
-use self::report::{Report, Source, Span};
+use self::result::{Report, Source, Span};
 use crate::args::HistoryArgs;
 use crate::output;
 use crate::past::{PATIENCE, Past, explain};

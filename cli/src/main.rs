@@ -3,10 +3,10 @@
 //! console and a playground.
 //!
 //! ```text
-//! Kubernetes API <──> cluster::{report, request, fleet, restore, recover, env, records}
+//! Kubernetes API <──> cluster::{status, request, fleet, restore, recover, env, records}
 //!
 //! endpoints ──────────────────┐
-//!                             ├── target, raftery_client <──> kv, import, snapshot, backup, node; console, usage, direct, incident
+//!                             ├── target, raftery_client <──> kv, import, snapshot, backup, node; console, usage, direct, report
 //! cluster::pods, forwarded ───┘
 //!
 //! node: /ledger ────────┐
@@ -20,10 +20,10 @@ mod backup;
 mod cluster;
 mod console;
 mod direct;
+mod dispatch;
 mod finalize;
 mod history;
 mod import;
-mod incident;
 mod kv;
 mod ledger;
 mod login;
@@ -34,11 +34,13 @@ mod part_file;
 mod past;
 mod progress;
 mod prompt;
+mod report;
 mod rewind;
 mod snapshot;
 mod status;
 mod subject;
 mod target;
+mod transfer;
 mod usage;
 
 use std::io::{self, Write};
@@ -80,12 +82,12 @@ fn main() -> ExitCode {
 /// Returns false if a check has found a problem, which is printed already.
 async fn run(command: Command) -> anyhow::Result<bool> {
     match command {
-        Command::Cluster(command) => return direct::run(&command).await,
+        Command::Cluster(command) => return dispatch::run(&command).await,
         Command::Backup(args) => return backup::run(args).await,
         Command::Rewind(args) => return rewind::run(&args).await,
         Command::Move(args) => return moving::run(&args).await,
         Command::Ledger(args) => return ledger::run(args).await,
-        Command::Report(args) => incident::run(&args).await?,
+        Command::Report(args) => report::run(&args).await?,
         Command::Upgrade(args) if args.finalize => finalize::run(&args).await?,
         Command::Upgrade(args) => fleet::run(fleet::Change::Upgrade(&args), &args.fleet).await?,
         Command::Restore(args) => cluster::restore::run(&args).await?,

@@ -11,8 +11,8 @@ MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 
 
 class Cluster:
-    def __init__(self, machine, size, *flags, prefix="node", binaries=None):
-        self.machine, self.flags, self.binaries = machine, flags, binaries or {}
+    def __init__(self, machine, size, *flags, prefix="node"):
+        self.machine, self.flags = machine, flags
         self.urls = {f"{prefix}-{number}": f"http://{machine.address()}" for number in range(1, size + 1)}
         self.peers = {name: f"http://{machine.address()}" for name in self.urls}
         self.url = self.urls[f"{prefix}-1"]
@@ -24,7 +24,7 @@ class Cluster:
             flags = [f"--name={name}", f"--data-dir={name}", f"--initial-cluster={initial}", "--bcrypt-cost=4"]
             flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
             flags += [f"--listen-peer-urls={self.peers[name]}", f"--initial-advertise-peer-urls={self.peers[name]}"]
-            self.machine.start(name, self.binaries.get(name, "raftery-node"), *flags, *self.flags)
+            self.machine.start(name, "raftery-node", *flags, *self.flags)
         for url in self.urls.values():
             wait_for(url, lambda url=url: HTTP.open(f"{url}/readyz", timeout=10).close() or True)
 

@@ -12,8 +12,8 @@ use raftery_backup::catalog::name::HistoryId;
 use super::amounts::{duration, size};
 use super::history::SelectionArgs;
 use super::kube::KubeArgs;
+use super::target::TargetArgs;
 use super::time::past_time;
-use super::transfer::TargetArgs;
 use super::values::{JsonArgs, Output, cluster_name, revision};
 
 const URL_HELP: &str = "The location of the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \

@@ -32,7 +32,7 @@ Examples:
   raftery status --exit-code      fails if the cluster has a problem")]
     Status {
         #[command(flatten)]
-        view: ReportArgs,
+        view: ViewArgs,
         #[command(flatten)]
         options: StatusArgs,
         #[command(flatten)]
@@ -44,7 +44,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   raftery plan demo -n shop")]
-    Plan(ReportArgs),
+    Plan(ViewArgs),
     /// Shows the state and the score of each member.
     ///
     /// SCORE and SLOWNESS are as in `status`. The member with RANK 1 is the preferred leader.
@@ -55,7 +55,7 @@ Examples:
     #[command(name = "health", visible_alias = "members", hide = true)]
     Members {
         #[command(flatten)]
-        view: ReportArgs,
+        view: ViewArgs,
         #[command(flatten)]
         direct: DirectArgs,
     },
@@ -158,7 +158,7 @@ impl ClusterCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ReportArgs {
+pub(crate) struct ViewArgs {
     /// Show the RaftClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "cluster")]
     pub(crate) all_namespaces: bool,

@@ -8,7 +8,7 @@ use super::kube::KubeArgs;
 use super::login::{LoginArgs, describe_user};
 use super::mongodb::{MongodbArgs, with_uri_variable};
 use super::node::NodeArgs;
-use super::transfer::describe_endpoints;
+use super::target::describe_endpoints;
 use super::values::{Output, cluster_name};
 
 /// Serves a read-only web console for health, keys and clients.

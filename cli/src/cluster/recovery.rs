@@ -8,9 +8,9 @@ use raftery_status::{RecoveryStatus, SurvivorStatus, is_same_hex};
 
 use super::backup;
 use super::freshness::Freshness;
-use super::report::show_survivors;
 use super::resource::RaftCluster;
 use super::screen::Screen;
+use super::status::show_survivors;
 
 const REVISION_RISES: &str = "The revision rises by 1,000,000,000 and all history is compacted, so watchers must list again.";
 

@@ -10,9 +10,9 @@ use raftery_status::names::conditions::QUORUM_HEALTHY;
 
 use super::evidence::Evidence;
 use super::freshness::Freshness;
-use super::report::show_freshness;
 use super::resource::{Member, RaftCluster};
 use super::screen::Screen;
+use super::status::show_freshness;
 use crate::prompt;
 
 /// The key and the value of an annotation that asks the operator to do something.

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use raftery_ledger::RowJson;
 
 use super::display_name;
-use super::history::{History, Selection, time_range};
+use super::verdicts::{History, Selection, time_range};
 use crate::args::{LedgerTailArgs, Output};
 use crate::output;
 

@@ -9,7 +9,7 @@ use raftery_ledger::{
 };
 use serde::{Serialize, Serializer};
 
-use super::history::{History, Selection, time_range};
+use super::verdicts::{History, Selection, time_range};
 use super::{display_name, evidence};
 use crate::args::{LedgerWhyArgs, Output};
 use crate::node::Node;

@@ -8,10 +8,10 @@ use raftery_console::{Level, MemberRow};
 use super::format::{clock, date, heading, latency, length, list};
 use super::timeline::Moment;
 use crate::cluster::screen::Screen;
-use crate::incident::dossier::Dossier;
-use crate::incident::story::{Cause, Change, Episode};
 use crate::ledger::evidence::describe;
 use crate::output::count;
+use crate::report::dossier::Dossier;
+use crate::report::story::{Cause, Change, Episode};
 
 const EPISODES_MAX: usize = 20;
 const CONSEQUENCES_MAX: usize = 10;

@@ -296,7 +296,7 @@ fn the_page_says_what_it_cannot_know() {
             "only a user with the role root",
         ],
     );
-    let csv = crate::incident::figures::samples(&dossier.served[0]);
+    let csv = crate::report::figures::samples(&dossier.served[0]);
     assert!(csv.contains("\n2000,2000,10,5000,0,10,1000,0,0,0,0,0,0,0\n"));
     assert_says(
         &Dossier::default(),

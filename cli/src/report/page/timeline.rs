@@ -6,11 +6,11 @@ use super::format::{clock, date, heading, latency, length};
 use super::requests;
 use crate::cluster::findings;
 use crate::cluster::screen::Screen;
-use crate::incident::dossier::Dossier;
-use crate::incident::periods::{self, Alarm, Period};
-use crate::incident::redact::Redactor;
-use crate::incident::story::Change;
 use crate::output::count;
+use crate::report::dossier::Dossier;
+use crate::report::periods::{self, Alarm, Period};
+use crate::report::redact::Redactor;
+use crate::report::story::Change;
 
 const MOMENTS_MAX: usize = 200;
 

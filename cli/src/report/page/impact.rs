@@ -10,10 +10,10 @@ use super::format::{and, clock, date, during, heading, latency, length, list};
 use super::timeline::{self, Outage};
 use super::unhealthy;
 use crate::cluster::screen::Screen;
-use crate::incident::dossier::Dossier;
-use crate::incident::periods::{self, High, Period};
-use crate::incident::redact::Redactor;
 use crate::output::count;
+use crate::report::dossier::Dossier;
+use crate::report::periods::{self, High, Period};
+use crate::report::redact::Redactor;
 
 const PERIODS_MAX: usize = 10;
 const ERRORS_MAX: usize = 5;

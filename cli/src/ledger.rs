@@ -3,18 +3,18 @@
 mod columns;
 pub(crate) mod evidence;
 mod export;
-mod history;
 mod parquet_file;
 mod scores;
 mod source;
 mod tail;
+mod verdicts;
 mod verify;
 mod why;
 
 use anyhow::{Context, Result};
 use raftery_ledger::MemberJson;
 
-use self::history::History;
+use self::verdicts::History;
 use crate::args::{LedgerArgs, LedgerCommand};
 use crate::progress::Progress;
 

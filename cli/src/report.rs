@@ -26,7 +26,7 @@ use raftery_client::User;
 use self::dossier::Dossier;
 use self::members::Members;
 use self::redact::Redactor;
-use crate::args::IncidentArgs;
+use crate::args::ReportArgs;
 use crate::cluster::records::Records;
 use crate::cluster::supervised::SupervisedCluster;
 use crate::output::{count, format_bytes, printable};
@@ -35,7 +35,7 @@ use crate::progress::Progress;
 use crate::subject::Subject;
 use crate::{console, login, signals};
 
-pub(crate) async fn run(args: &IncidentArgs) -> Result<()> {
+pub(crate) async fn run(args: &ReportArgs) -> Result<()> {
     let now = Timestamp::now();
     let name = format!("raftery-report-{}", now.strftime("%Y%m%d-%H%M%S"));
     let default = || PathBuf::from(format!("{name}.tar.gz"));
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: &IncidentArgs) -> Result<()> {
 
 /// Fails only if there is nothing at all to report.
 async fn collect(
-    args: &IncidentArgs,
+    args: &ReportArgs,
     user: Option<User>,
     dossier: &mut Dossier,
     redactor: &mut Redactor,

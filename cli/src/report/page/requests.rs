@@ -8,8 +8,8 @@ use raftery_proto::insight::{Action, ClientName, SlowRequest};
 
 use super::format::{clock, heading, latency};
 use crate::cluster::screen::{Column, Screen};
-use crate::incident::dossier::Dossier;
 use crate::output::format_bytes;
+use crate::report::dossier::Dossier;
 
 const SLOWEST_MAX: usize = 10;
 /// Programs send these on a schedule.

@@ -22,7 +22,7 @@ use super::subject::DirectArgs;
 Examples:
   raftery report demo -n shop        covers the last hour of the RaftCluster demo
   raftery report --endpoint node-1:2379 --since 6h --file night.tar.gz")]
-pub(crate) struct IncidentArgs {
+pub(crate) struct ReportArgs {
     /// How far to look back. Members keep their records for twelve hours.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration("1s", "30d"))]
     pub(crate) since: Duration,

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 pub(super) use raftery_console::format_duration as latency;
 
 use crate::cluster::screen::Screen;
-use crate::incident::periods::Period;
+use crate::report::periods::Period;
 
 pub(super) fn heading(title: &str, screen: &mut Screen) {
     screen.section();
