@@ -13,8 +13,11 @@ const STEPS: usize = 100;
 const UNLIMITED: usize = 1_000;
 /// A process may need several attempts to get past the intents of a process that was killed.
 const SETTLING_ROUNDS: usize = 8;
-/// Three copies of a cluster may first have to get past two blocked histories, which takes two rounds for each.
-const PARTING_ROUNDS: usize = SETTLING_ROUNDS + 4;
+/// A blocked history costs a process two rounds, because only a second conflict shows that it is blocked. With three
+/// copies of a cluster, each of the two others may have blocked one.
+const BLOCKED_ROUNDS: usize = 2 * 2;
+/// The clusters must then keep their histories for this many rounds.
+const PARTED_ROUNDS: usize = 12;
 /// Those of the retention, the one before it, and a spare one.
 const DAILY_BASES_MAX: usize = 10;
 
@@ -48,11 +51,13 @@ pub fn walk(seed: u64, is_traced: bool) -> Counts {
     for _ in 0..STEPS {
         step(&mut scene, is_calm);
     }
-    // A compaction before its first backup hides from which history an etcd was restored. So does the hash in the
-    // raised revision, if another history has the same one.
+    // A compaction before its first backup hides from which history an etcd was restored.
     let has_seen = |event| scene.world.counts.contains_key(event);
-    let may_ask = !is_calm || (is_etcd && has_seen("restored")) || has_seen("marks collided");
-    settle(&mut scene, may_ask);
+    let may_refuse = !is_calm || (is_etcd && has_seen("restored"));
+    // The hash in a raised revision names the restored history. If two histories have the same hash, only a person can
+    // tell them apart. The backup must still run.
+    let may_ask = may_refuse || has_seen("marks collided");
+    settle(&mut scene, may_ask, may_refuse);
     scene.world.counts
 }
 
@@ -144,8 +149,8 @@ fn step(scene: &mut Scene, is_calm: bool) {
 
 /// Without faults, all clusters soon have a history of their own, and keep it while the first one takes writes.
 fn coexist(scene: &mut Scene) {
-    let rounds = |scene: &mut Scene| {
-        for _ in 0..PARTING_ROUNDS {
+    let rounds = |scene: &mut Scene, count| {
+        for _ in 0..count {
             scene.world.time += HOUR;
             scene.write(0);
             for at in 0..scene.sites.len() {
@@ -155,7 +160,13 @@ fn coexist(scene: &mut Scene) {
         Vec::from_iter(scene.sites.iter().map(|it| it.processes[0].history()))
     };
     if scene.sites.len() > 1 {
-        let (before, after) = (rounds(scene), rounds(scene));
+        let blocked = if scene.sites.len() > 2 {
+            BLOCKED_ROUNDS
+        } else {
+            0
+        };
+        let before = rounds(scene, SETTLING_ROUNDS + blocked);
+        let after = rounds(scene, PARTED_ROUNDS);
         let catalog = scene.world.catalog();
         let detail = format_args!("{before:?} became {after:?}\n{catalog}");
         require(
@@ -175,7 +186,7 @@ fn coexist(scene: &mut Scene) {
 }
 
 /// Without faults, the backup is current, or becomes so when a person does what it asks for.
-fn settle(scene: &mut Scene, may_ask: bool) {
+fn settle(scene: &mut Scene, may_ask: bool, may_refuse: bool) {
     (scene.world.fault, scene.world.skew) = (StoreFault::None, 0);
     coexist(scene);
     scene.sites.truncate(1);
@@ -189,7 +200,7 @@ fn settle(scene: &mut Scene, may_ask: bool) {
     };
     match days(scene, SETTLING_ROUNDS) {
         Status::Forked(id) if may_ask => scene.choose(id),
-        Status::Refused if may_ask => return,
+        Status::Refused if may_refuse => return,
         Status::Busy | Status::Current | Status::Forked(_) | Status::Refused => {}
     }
     let status = days(scene, DAILY_BASES_MAX);
