@@ -44,14 +44,14 @@ mutants: ## check that the simulator detects deliberate defects; DEFECT=VoteTwic
 soak: ## run the long tests, for hours; CASE=disks runs one case of tests/table.toml, BUDGET=120 the stalest within 120 minutes
 	@CASE="$(CASE)" FOR=$(FOR) BUDGET=$(BUDGET) hack/soak.sh
 
-bench: ## compare Raftery and etcd in one run, planned for 50 minutes after the build; writes all published figures
+bench: ## compare Raftery and etcd in one run, for about an hour after the build; writes all published figures
 	@hack/bench.sh
 
 promises: ## measure the promised times and sizes on a quiet machine; fails if one is missed
 	@hack/promises.sh
 
-faults: ## compare Raftery and etcd under all faults, for hours, and print the results; CASE=leader-killed TIMES=100
-	@hack/bench.sh faults $(if $(CASE),--case $(CASE)) --times $(or $(TIMES),5) --rounds $(or $(TIMES),5) --minutes 1
+faults: ## compare Raftery and etcd under the published faults, and print the results; CASE=leader-killed TIMES=10
+	@hack/bench.sh measure --case $${CASE:-leader-killed,leader-frozen,slow-disk,loss,greedy-small,greedy-large-narrow} --rounds $(or $(TIMES),3)
 
 verify: ## check formatting, lints, generated files, licences and the chart; changes nothing
 	@hack/verify.sh

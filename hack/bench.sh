@@ -4,22 +4,10 @@
 # pages. Arguments are passed to raftery-bench, for example:
 #
 #   hack/bench.sh --help
-#   hack/bench.sh measure --case paced,snapshot
+#   hack/bench.sh measure --case paced,leader-killed
+#   hack/bench.sh measure --case saturated --baseline "$(hack/released-node.sh 63ef9bf)"
 #   hack/bench.sh nodes --nodes 5000 --seconds 720 --store
-#   hack/bench.sh record                                                       # the requests that `nodes` replays
 #   OPTIMIZED=0 hack/bench.sh publish --rehearse /tmp/rehearsal
-#   hack/bench.sh headline --parts plain --only put,get
-#   hack/bench.sh starts --baseline "$(hack/released-node.sh c1f489c)"
-#   hack/bench.sh cloud --case far-zones,cold-data
-#   hack/bench.sh steady --minutes 10
-#   hack/bench.sh login-cost --baseline "$(hack/released-node.sh 7ee7e3b)"
-#   hack/bench.sh build-cost --baseline "$(hack/released-node.sh c7dbcb5)"
-#   hack/bench.sh costs --case pages,resume,lock
-#   hack/bench.sh backup
-#   hack/bench.sh console                                                      # the times of its pages, in Chromium
-#   hack/bench.sh faults --case leader-killed --times 3
-#   hack/bench.sh faults --case bad-member --members 3 --rounds 1
-#   hack/bench.sh compare --only put --rounds 5
 #   hack/bench.sh report                                                       # the pages, from the stored results
 set -euo pipefail
 # shellcheck source=hack/lib.sh
@@ -35,10 +23,9 @@ etcd_alone() {
   CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
 }
 
-# The daily build doesn't optimise the load generator and the command line.
+# The daily build doesn't optimise the writer of the fault cases and the command line.
 programs() {
-  local optimized name names=(raftery-bench slowfs)
-  if [[ $1 =~ ^(publish|measure|cloud|backup|console)$ ]]; then names+=(raftery); fi
+  local optimized name names=(raftery-bench slowfs raftery)
   optimized=$(PROFILE=release hack/build.sh "${names[@]}")
   for name in "${names[@]}"; do cp --remove-destination "$optimized/$name" "$RAFTERY_BIN_DIR"; done
 }
@@ -77,7 +64,7 @@ optimized_node() {
 head=
 [ $# -gt 0 ] || set -- publish
 if [ "$1" = report ]; then
-  step "building the load generator" hack/build.sh raftery-bench
+  step "building the benchmark" hack/build.sh raftery-bench
   trap - EXIT
   exec "$RAFTERY_BIN_DIR/raftery-bench" "$@"
 fi
@@ -92,18 +79,13 @@ if [[ $1 = publish && $* != *--rehearse* && $* != *--help* ]]; then
 fi
 prepare_host
 step "building Go programs" hack/tools/build.sh
-if [ "$1" = record ]; then
-  trap - EXIT
-  exec go -C bench/load run ./record "${@:2}"
-fi
 step "building etcd" etcd_alone
-[ "$1" = nodes ] || step "building the benchmark and its tools" programs "$1"
-step "building the load generator in Go" go_load
+[ "$1" = nodes ] || step "building the benchmark and its tools" programs
+step "building the load generator" go_load
 build="build of the tests"
 if [ "$1" = nodes ]; then
   nodes_programs "$@"
-# The console's benchmark runs the programs of the tests.
-elif [[ ${OPTIMIZED:-1} != 0 && $* != console && " $* " != *" --help "* ]]; then
+elif [[ ${OPTIMIZED:-1} != 0 && " $* " != *" --help "* ]]; then
   optimized_node
 else
   step "building the node" hack/build.sh raftery-node
@@ -120,8 +102,5 @@ export TMPDIR=$CHECKOUT_CACHE/bench
 mkdir -p "$TMPDIR"
 bench=$RAFTERY_BIN_DIR/raftery-bench
 commit="$(git describe --always --dirty --exclude '*' 2> /dev/null || echo "an unknown commit") ($build)"
-case $* in
-  console) exec tests/console/run.sh bench ;;
-  nodes* | faults* | measure* | cloud* | headline* | compare*-docs*) exec "$bench" "$@" --commit "$commit" ;;
-  *) exec "$bench" "$@" ;;
-esac
+if [ "$1" = nodes ]; then set -- "$@" --commit "$commit"; fi
+exec "$bench" "$@"

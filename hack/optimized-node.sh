@@ -4,8 +4,8 @@
 # sources are unchanged. The recording is kept beside the node, as node.profdata. Two recordings differ, and so do two
 # builds of one commit, so a release includes its recording.
 #
-# On two cores, this node needed 27 % less CPU time for a put than that of the profile `release`, and 32 % less for a
-# get (five rounds of `hack/bench.sh build-cost --baseline NODE`). CI doesn't run it; `make soak CASE=optimized` does.
+# The recording runs the load generator of the benchmarks, so it needs Go. CI doesn't run this script;
+# `make soak CASE=optimized` does.
 #
 #   PGO=0          compiles once, without a recording. So does a machine without llvm-profdata or setpriv, with a warning.
 #   PROFDATA=FILE  compiles once, with this recording. It must be of the same version, Rust release and architecture.
@@ -48,9 +48,11 @@ find_profdata() {
 record() {
   local bench
   bench=$(PROFILE=release hack/build.sh raftery-bench)/raftery-bench
+  provide go >&2
+  CGO_ENABLED=0 go -C bench/load build -buildvcs=false -trimpath -o "$home/raftery-load" .
   say "building raftery-node to record a profile" >&2
   build recorder "-Cprofile-generate=$home/recording"
-  "$bench" train --raftery-node "$home/recorder/raftery-node" --dir "$home" >&2
+  "$bench" train --raftery-node "$home/recorder/raftery-node" --go-load "$home/raftery-load" --dir "$home" >&2
   "$profdata" merge --output="$home/node.profdata" "$home/recording"
 }
 
@@ -62,7 +64,8 @@ fi
 inputs=$({
   rustc -vV && say "$PGO ${RUSTFLAGS:-}"
   [ -z "$given" ] || cat "$given"
-  find Cargo.toml Cargo.lock .cargo hack/auditable.sh node bench/src/train.rs -type f -not -name '*_test.rs' -not -path '*/test*/*' -print0 |
+  find Cargo.toml Cargo.lock .cargo hack/auditable.sh node bench/src/train.rs bench/load/training.go \
+    -type f -not -name '*_test.rs' -not -path '*/test*/*' -print0 |
     sort -z | xargs -0 sha256sum
 } | sha256sum)
 if [ "$(cat "$home/inputs" 2> /dev/null)" != "$inputs" ]; then

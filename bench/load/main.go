@@ -1,5 +1,5 @@
 // Command raftery-load puts one workload on a cluster through etcd's Go client,
-// and prints what it measured as one line of JSON. `raftery-bench compare` runs it.
+// and prints what it measured as one line of JSON. `raftery-bench` runs it.
 // `raftery-load nodes` replays the load of a Kubernetes cluster instead.
 package main
 
@@ -25,10 +25,9 @@ import (
 const connectTimeout = 5 * time.Second
 
 type settings struct {
-	endpoints, workload, pids                    string
+	endpoints, workload, pids, snapshotFile      string
 	callers, connections, keys, valueBytes, rate int
-	apiURL, apiToken, apiCAFile                  string
-	greedyPuts, updates, podCount                int
+	greedyPuts                                   int
 	warmUp, measured                             time.Duration
 	tls                                          transport.TLSInfo
 }
@@ -37,23 +36,28 @@ type settings struct {
 type workload func(*run) error
 
 var workloads = map[string]workload{
-	"put":            closedLoop(put),
-	"get":            closedLoop(get),
-	"watch":          watchers,
-	"one-put":        alone(put),
-	"one-keep-alive": oneKeepAlive,
-	"kubernetes":     kubernetes,
-	"quiet":          quiet,
-	"balanced":       balanced,
+	"fill":             fill,
+	"put":              closedLoop(put),
+	"get":              closedLoop(get),
+	"watch":            watchers,
+	"one-put":          alone(put),
+	"one-keep-alive":   oneKeepAlive,
+	"paced-put":        paced(put),
+	"paced-get":        paced(get),
+	"paced-keep-alive": keepAlives(paced, 30),
+	"quiet":            quiet,
 
-	"fill":                  fill,
-	"paced-put":             paced(put),
-	"paced-get":             paced(get),
-	"paced-keep-alive":      pacedKeepAlive,
-	"paced-put-and-compact": paced(putAndCompact),
-	"large-fill":            largeFill,
-	"large-kubernetes":      largeKubernetes,
-	"api-server":            apiServer,
+	// The training of the profile-guided build also runs these.
+	"serializable-get": closedLoop(serializableGet),
+	"mix":              closedLoop(mix),
+	"update":           closedLoop(update),
+	"paced-update":     pacedUpdate,
+	"list":             closedLoop(list(0)),
+	"list-pages":       closedLoop(list(500)),
+	"list-stream":      closedLoop(listStream),
+	"grant":            closedLoop(grant),
+	"keep-alive":       keepAlives(closedLoop, 256),
+	"snapshot":         saveSnapshot,
 }
 
 func main() {
@@ -65,39 +69,24 @@ func main() {
 	flag.StringVar(&s.endpoints, "endpoints", "", "client `URLs` of the members, with commas")
 	flag.StringVar(&s.workload, "workload", "put", strings.Join(slices.Sorted(maps.Keys(workloads)), ", "))
 	flag.StringVar(&s.pids, "pids", "", "process `IDs` of the servers, with commas; their CPU time is reported")
-	flag.IntVar(&s.callers, "callers", 256, "concurrent callers of put and get")
-	flag.IntVar(&s.connections, "connections", 16, "clients, each with a connection to one member; in balanced, to all")
+	flag.IntVar(&s.callers, "callers", 256, "concurrent callers, each with one request at a time")
+	flag.IntVar(&s.connections, "connections", 16, "clients, each with a connection to one member")
 	flag.IntVar(&s.keys, "keys", 100_000, "keys from bench/00000000 on; get needs them to exist")
-	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value, except in kubernetes")
-	flag.IntVar(&s.rate, "rate", 1000, "requests a second in kubernetes, quiet, balanced and paced-*")
+	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value")
+	flag.IntVar(&s.rate, "rate", 1000, "requests a second in quiet and paced-*")
 	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
-	flag.IntVar(&s.podCount, "pods", 10_000, "objects in kubernetes")
-	flag.IntVar(&s.updates, "updates", 1, "updates for each key in large-fill")
-	flag.StringVar(&s.apiURL, "api-url", "", "`URL` of the kube-apiserver in api-server")
-	flag.StringVar(&s.apiToken, "api-token", "", "its bearer token")
-	flag.StringVar(&s.apiCAFile, "api-ca-file", "", "its CA")
+	flag.StringVar(&s.snapshotFile, "snapshot-file", "", "the `file` that the workload snapshot writes")
 	flag.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "time before the measurement")
 	flag.DurationVar(&s.measured, "measured", 8*time.Second, "duration of the measurement")
 	flag.StringVar(&s.tls.CertFile, "cert-file", "", "the client's certificate")
 	flag.StringVar(&s.tls.KeyFile, "key-file", "", "the client's key")
 	flag.StringVar(&s.tls.TrustedCAFile, "trusted-ca-file", "", "the CA of the members")
-	floor := flag.String("floor", "", "instead of a load, serve puts and gets at this `address` without doing anything")
-	costCase := flag.String("cost", "", "instead of a load, measure this `case` of raftery-bench costs on a new cluster")
-	size := flag.Int("size", 0, "the size of that case")
 	flag.Parse()
 
-	var err error
-	switch {
-	case flag.NArg() > 0:
-		err = fmt.Errorf("unexpected argument %q; see -help", flag.Arg(0))
-	case *floor != "":
-		err = serveFloor(*floor)
-	case *costCase != "":
-		err = measureCosts(s, *costCase, *size)
-	default:
-		err = load(s)
+	if flag.NArg() > 0 {
+		exitOn(fmt.Errorf("unexpected argument %q; see -help", flag.Arg(0)))
 	}
-	exitOn(err)
+	exitOn(load(s))
 }
 
 func exitOn(err error) {
@@ -148,9 +137,6 @@ func connect(s settings) ([]*clientv3.Client, error) {
 	var clients []*clientv3.Client
 	for number := range s.connections {
 		config.Endpoints = []string{endpoints[number%len(endpoints)]}
-		if s.workload == "balanced" {
-			config.Endpoints = endpoints
-		}
 		client, err := clientv3.New(config)
 		if err == nil {
 			ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)

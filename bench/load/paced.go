@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	fillPutsMax      = 100
-	fillBytesMax     = 1 << 20
-	keepAliveStreams = 30
+	fillPutsMax  = 100
+	fillBytesMax = 1 << 20
 )
 
 // paced sends requests at random times with the mean rate, whether or not earlier ones have ended.
@@ -36,36 +35,55 @@ func paced(send request) workload {
 	}
 }
 
-// pacedKeepAlive renews leases on streams that stay open, as the client's KeepAlive does.
-func pacedKeepAlive(r *run) error {
+// atFixedRate measures each latency from when the request was due, not from when it could be sent.
+func (r *run) atFixedRate(send func(number int) (*pb.ResponseHeader, error)) {
+	first := r.from.Add(-r.warmUp)
+	for number := 0; ; number++ {
+		due := first.Add(time.Duration(number) * time.Second / time.Duration(r.rate))
+		if !due.Before(r.until) {
+			return
+		}
+		time.Sleep(time.Until(due))
+		r.running.Go(func() {
+			if header, err := send(number); r.record(due, header, err) {
+				r.operations.Add(1)
+			}
+		})
+	}
+}
+
+// keepAlives renews leases on streams that stay open, as the client's KeepAlive does.
+func keepAlives(pace func(request) workload, streams int) workload {
 	type holder struct {
 		stream pb.Lease_LeaseKeepAliveClient
 		lease  int64
 	}
-	free := make(chan holder, keepAliveStreams)
-	for number := range keepAliveStreams {
-		lease, err := r.client(number).Grant(r.ctx, 60)
-		if err != nil {
-			return err
+	return func(r *run) error {
+		free := make(chan holder, streams)
+		for number := range streams {
+			lease, err := r.client(number).Grant(r.ctx, 60)
+			if err != nil {
+				return err
+			}
+			stream, err := pb.NewLeaseClient(r.client(number).ActiveConnection()).LeaseKeepAlive(r.ctx)
+			if err != nil {
+				return err
+			}
+			free <- holder{stream, int64(lease.ID)}
 		}
-		stream, err := pb.NewLeaseClient(r.client(number).ActiveConnection()).LeaseKeepAlive(r.ctx)
-		if err != nil {
-			return err
-		}
-		free <- holder{stream, int64(lease.ID)}
+		return pace(func(*run, int) (*pb.ResponseHeader, error) {
+			h := <-free
+			defer func() { free <- h }()
+			if err := h.stream.Send(&pb.LeaseKeepAliveRequest{ID: h.lease}); err != nil {
+				return nil, err
+			}
+			answer, err := h.stream.Recv()
+			if err == nil && answer.TTL <= 0 {
+				err = fmt.Errorf("lease %x has expired", h.lease)
+			}
+			return answer.GetHeader(), err
+		})(r)
 	}
-	return paced(func(*run, int) (*pb.ResponseHeader, error) {
-		h := <-free
-		defer func() { free <- h }()
-		if err := h.stream.Send(&pb.LeaseKeepAliveRequest{ID: h.lease}); err != nil {
-			return nil, err
-		}
-		answer, err := h.stream.Recv()
-		if err == nil && answer.TTL <= 0 {
-			err = fmt.Errorf("lease %x has expired", h.lease)
-		}
-		return answer.GetHeader(), err
-	})(r)
 }
 
 // sleepUntil is more precise than Go's timers, which round to milliseconds.
@@ -74,19 +92,6 @@ func sleepUntil(due time.Time) {
 		rest := syscall.NsecToTimespec(max(0, int64(time.Until(due))))
 		_ = syscall.Nanosleep(&rest, nil)
 	}
-}
-
-// putAndCompact keeps a history of half to all of the size of the keys.
-func putAndCompact(r *run, client int) (*pb.ResponseHeader, error) {
-	header, err := put(r, client)
-	if kept := int64(r.keys/2 + 1); err == nil && header.Revision%kept == 0 && header.Revision > kept {
-		r.running.Go(func() {
-			if _, err := r.client(client).Compact(r.ctx, header.Revision-kept); err != nil {
-				r.fail(err)
-			}
-		})
-	}
-	return header, err
 }
 
 // fill writes each key once, in a random order, and measures nothing.

@@ -110,19 +110,19 @@ func (q *quietLoad) call(r *run, client *clientv3.Client, isPut bool) (*pb.Respo
 		latencies = &q.puts
 	}
 	sent := time.Now()
-	header, err := r.putOrGet(client, isPut, quietValueBytes)
+	header, err := r.putOrGet(client, isPut)
 	if r.isMeasured(sent) {
 		q.record(latencies, time.Since(sent), err)
 	}
 	return header, err
 }
 
-func (r *run) putOrGet(client *clientv3.Client, isPut bool, valueBytes int) (*pb.ResponseHeader, error) {
+func (r *run) putOrGet(client *clientv3.Client, isPut bool) (*pb.ResponseHeader, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, quietTimeout)
 	defer cancel()
 	operation := clientv3.OpGet(quietKey)
 	if isPut {
-		operation = clientv3.OpPut(quietKey, r.value(valueBytes))
+		operation = clientv3.OpPut(quietKey, r.value(quietValueBytes))
 	}
 	answer, err := client.Do(ctx, operation)
 	switch {

@@ -47,8 +47,6 @@ type run struct {
 	terms      map[uint64]bool
 	errors     int
 	firstError string
-	// Only the workload `balanced` adds to this.
-	calls []call
 }
 
 type outcome struct {
@@ -64,14 +62,13 @@ type outcome struct {
 	FirstError       string  `json:"first_error"`
 
 	Quiet *quietOutcome `json:"quiet,omitempty"`
-	Calls []call        `json:"calls,omitempty"`
 }
 
 func newRun(s settings, clients []*clientv3.Client) *run {
 	r := &run{settings: s, clients: clients, terms: map[uint64]bool{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.servers = strings.FieldsFunc(s.pids, func(c rune) bool { return c == ',' })
-	r.pool = make([]byte, poolBytes+max(s.valueBytes, objectBytesMax))
+	r.pool = make([]byte, poolBytes+s.valueBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(r.pool)
 	return r
 }
@@ -153,7 +150,6 @@ func (r *run) measure() (outcome, error) {
 		Errors:           r.errors,
 		FirstError:       r.firstError,
 		Quiet:            r.quiet.figures(),
-		Calls:            r.calls,
 	}, errors.Join(err1, err2, err3, err4)
 }
 

@@ -38,8 +38,12 @@ func put(r *run, client int) (*pb.ResponseHeader, error) {
 }
 
 func get(r *run, client int) (*pb.ResponseHeader, error) {
+	return r.read(client)
+}
+
+func (r *run) read(client int, options ...clientv3.OpOption) (*pb.ResponseHeader, error) {
 	key := r.randomKey()
-	answer, err := r.client(client).Get(r.ctx, key)
+	answer, err := r.client(client).Get(r.ctx, key, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,11 @@
 //! The cases of `measure` and `publish`, with their descriptions, systems and durations.
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
-use crate::contender::Contender;
+use crate::cluster::System;
 use crate::fault_case::FaultCase;
 use crate::figures::format_with_thousands;
 
@@ -16,13 +18,8 @@ pub(crate) enum Case {
     Tls,
     /// 400 puts, gets or keep-alives a second, and single requests
     Paced,
-    /// A short run of the command `nodes`, with 300 writes a second
-    #[value(aliases = ["kubernetes", "kubernetes-search", "kubernetes-peak"])]
-    #[serde(
-        alias = "kubernetes",
-        alias = "kubernetes-search",
-        alias = "kubernetes-peak"
-    )]
+    /// Names the figures of the command `nodes` in the pages. It has no trials
+    #[value(hide = true)]
     Nodes,
     /// The latency at each member, with round trips of 6 ms
     Zones,
@@ -48,22 +45,6 @@ pub(crate) enum Case {
     GreedySmall,
     /// One client saturates links of 1 MiB/s with large values
     GreedyLargeNarrow,
-    /// Round trips of 1.5 ms, syncs of 1 ms, 500 calls a second
-    NearZones,
-    /// The same with round trips of 4 ms
-    FarZones,
-    /// 1,000 puts a second on volumes with 500 operations a second; needs root
-    SmallVolume,
-    /// A start after a reboot, and puts beside gets of values that aren't in memory; needs root
-    ColdData,
-    /// 20 MB a second of random 100 kB values, with compactions; needs root
-    LargeValues,
-    /// Kubernetes' load on objects of 20 kB and as much history, far beyond memory; needs root
-    LargeData,
-    /// A hash, a snapshot, a backup, a restore, a new member and a compaction of such data; only Raftery; needs root
-    LargeCopies,
-    /// A real kube-apiserver with 5,000 Nodes
-    ApiServer,
 }
 
 /// The subject of a trial, which has a column in the tables.
@@ -82,25 +63,13 @@ pub(crate) enum Column {
 /// The amounts of data and time.
 #[derive(Args, Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Sizes {
-    /// Size of the values [default: 1000 in snapshot, 6000 in backup-restore, 3000 in cold-data, large-data and large-copies]
+    /// Size of the values [default: 1000 in snapshot, 6000 in backup-restore]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=300_000))]
     pub(crate) megabytes: Option<u64>,
-    /// The member's memory in cold-data, large-data and large-copies, with its page cache
-    #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.memory_mib, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
-    pub(crate) memory_mib: u64,
-    /// Duration of the load in large-data
-    #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.minutes, value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    pub(crate) minutes: u64,
-    /// Number of pods in api-server
-    #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.pods, value_parser = clap::value_parser!(u64).range(100..=300_000))]
-    pub(crate) pods: u64,
-    /// Measured time of each workload in the published cases; some measure a multiple of it
+    /// Measured time of each workload; some cases measure a multiple of it
     #[arg(long, value_name = "N", default_value_t = Self::PUBLISHED.seconds, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub(crate) seconds: u64,
-    /// Writes a second in nodes, which decide about the number of nodes [default: 300]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
-    pub(crate) rate: Option<u32>,
-    /// Use a hundredth of the keys and a tenth of each pause in the published cases, as a smoke test
+    /// Use a hundredth of the keys and a tenth of each pause, as a smoke test
     #[arg(long = "quick")]
     pub(crate) is_quick: bool,
 }
@@ -108,49 +77,38 @@ pub(crate) struct Sizes {
 impl Sizes {
     pub(crate) const PUBLISHED: Self = Self {
         megabytes: None,
-        memory_mib: 2048,
-        minutes: 60,
-        pods: 10_000,
         seconds: 4,
-        rate: None,
         is_quick: false,
     };
     pub(crate) const REHEARSAL: Self = Self {
         megabytes: Some(20),
-        pods: 100,
         seconds: 1,
         is_quick: true,
-        ..Self::PUBLISHED
     };
+
+    /// Shortens a pause in a smoke test.
+    pub(crate) fn pause(&self, full: Duration) -> Duration {
+        full / if self.is_quick { 10 } else { 1 }
+    }
 }
 
 impl Case {
-    /// The published cases, with the seconds that their data takes to prepare, and those of one round of all systems.
-    /// The latter are the sum of the pauses and measured times, plus estimates for starts and fills on two cores.
-    pub(crate) const PUBLISHED: [(Self, u32, u32); 15] = [
-        (Self::Saturated, 0, 2 * (3 + 3 * 5) + 5 + 14),
-        (Self::Tls, 0, 2 * (3 + 5) + 14),
-        (Self::Paced, 0, 2 * (3 + 5 * 5) + 3 * 2 + 5),
-        (Self::Zones, 0, 2 * (3 + 4 * 5) + 2 * 2 + 5),
-        (Self::Snapshot, 25, 45),
-        (Self::Restart, 0, 2 * (3 + 3) + 9),
-        (Self::Idle, 0, 2 * (8 + 20) + 3),
-        (Self::BackupRestore, 180, 3 * 48 + 70),
-        (Self::MillionKeys, 0, 2 * (3 + 3) + 110),
-        (Self::LeaderKilled, 0, 15 + 2 * 3 + 3 * 8 + 9),
-        (Self::LeaderFrozen, 0, 15 + 2 * 3 + 3 * 8 + 9),
-        (Self::SlowDisk, 0, 2 * (5 + 10 + 25 + 3) + 4),
-        (Self::Loss, 0, 15 + 2 * 3 + 3 * 16 + 6),
-        (Self::GreedySmall, 0, 2 * (5 + 3 + 12) + 6),
-        (Self::GreedyLargeNarrow, 0, 2 * (5 + 3 + 12) + 16),
-    ];
-    /// The default of `cloud`.
-    pub(crate) const CLOUD: [Self; 5] = [
-        Self::NearZones,
-        Self::FarZones,
-        Self::SmallVolume,
-        Self::ColdData,
-        Self::LargeValues,
+    pub(crate) const PUBLISHED: [Self; 15] = [
+        Self::Saturated,
+        Self::Tls,
+        Self::Paced,
+        Self::Zones,
+        Self::Snapshot,
+        Self::Restart,
+        Self::Idle,
+        Self::BackupRestore,
+        Self::MillionKeys,
+        Self::LeaderKilled,
+        Self::LeaderFrozen,
+        Self::SlowDisk,
+        Self::Loss,
+        Self::GreedySmall,
+        Self::GreedyLargeNarrow,
     ];
 
     pub(crate) fn name(self) -> String {
@@ -180,7 +138,6 @@ impl Case {
             | Self::Restart
             | Self::BackupRestore => &[Raftery, Etcd, Limit],
             Self::LeaderKilled | Self::LeaderFrozen | Self::Loss => &[Raftery, Etcd, TunedEtcd],
-            Self::LargeCopies => &[Raftery],
             _ => &[Raftery, Etcd],
         }
     }
@@ -194,23 +151,13 @@ impl Case {
 
     pub(crate) fn megabytes(self, sizes: &Sizes) -> u64 {
         sizes.megabytes.unwrap_or(match self {
-            Self::Snapshot => 1_000,
             Self::BackupRestore => 6_000,
-            _ => 3_000,
+            _ => 1_000,
         })
     }
 
     pub(crate) fn description(self, sizes: &Sizes) -> String {
-        let [megabytes, mib, pods] =
-            [self.megabytes(sizes), sizes.memory_mib, sizes.pods].map(format_with_thousands);
-        let member = format!(
-            "One member with a volume of 125 MB/s and {mib} MiB of memory has {megabytes} MB"
-        );
-        let zones = |ms| {
-            format!(
-                "These are medians of 500 requests a second, with round trips of {ms} ms and syncs of 1 ms."
-            )
-        };
+        let megabytes = format_with_thousands(self.megabytes(sizes));
         match self {
             Self::Saturated => "256 callers on 16 connections each send one request at a time, for 100,000 keys with values of 256 bytes.\n\
                 For watch events, 16 callers write while 256 watchers follow all keys.\n\
@@ -235,14 +182,6 @@ impl Case {
                 With `--keep-revision`, Raftery also restores the overwritten values, and reads the backup twice.\n\
                 The source and the scratch space are on an unthrottled disk. The limit is one sequential write of the values."),
             Self::LeaderKilled | Self::LeaderFrozen | Self::SlowDisk | Self::Loss | Self::GreedySmall | Self::GreedyLargeNarrow => self.fault().map_or("", FaultCase::explanation).into(),
-            Self::NearZones => zones(1.5),
-            Self::FarZones => zones(4.0),
-            Self::SmallVolume => "The client sends 1,000 puts of 2 kB a second. Each of three volumes allows 500 operations a second.".into(),
-            Self::ColdData => format!("{member} of 4 kB values."),
-            Self::LargeValues => "One member with a volume of 125 MB/s takes 20 MB/s of random 100 kB values, with compactions.".into(),
-            Self::LargeData => format!("{member}, half of it objects of 20 kB and half history. It takes Kubernetes' load at 300/s for {} minutes.", sizes.minutes),
-            Self::LargeCopies => format!("{member}, half of it history. Further members have the same limits, and the tools have none."),
-            Self::ApiServer => format!("Three members serve a real kube-apiserver with 5,000 Nodes, their Leases and {pods} made-up pods. 20 pods change a second."),
         }
     }
 }
@@ -258,11 +197,18 @@ impl Column {
         }
     }
 
-    pub(crate) fn contender(self) -> Contender {
+    pub(crate) fn system(self) -> System {
         match self {
-            Self::Raftery | Self::Baseline | Self::Limit => Contender::Raftery,
-            Self::Etcd => Contender::Etcd,
-            Self::TunedEtcd => Contender::EtcdTuned,
+            Self::Raftery | Self::Baseline | Self::Limit => System::Raftery,
+            Self::Etcd | Self::TunedEtcd => System::Etcd,
+        }
+    }
+
+    /// Returns the flags that change the server's default settings.
+    pub(crate) fn arguments(self) -> &'static [&'static str] {
+        match self {
+            Self::Raftery | Self::Baseline | Self::Etcd | Self::Limit => &[],
+            Self::TunedEtcd => &["--heartbeat-interval=10", "--election-timeout=100"],
         }
     }
 }

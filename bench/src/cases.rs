@@ -1,11 +1,7 @@
 //! Runs the trials of [`crate::case`]. Each trial has a new cluster, and runs alone.
 
 mod bare;
-mod cloud;
-mod copies;
-mod faulty;
-mod kubernetes;
-mod rented;
+mod idle;
 mod requests;
 mod restarts;
 mod restores;
@@ -14,7 +10,7 @@ mod volume;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
 use self::trial::Trial;
@@ -28,8 +24,6 @@ use crate::readings::TrialResult;
 /// The settings that all trials share.
 pub(crate) struct Rig {
     pub(crate) paths: ProgramPaths,
-    /// The command line, unless it is the default one.
-    pub(crate) raftery: Option<PathBuf>,
     pub(crate) baseline: Option<PathBuf>,
     pub(crate) sizes: Sizes,
     pub(crate) progress: Progress,
@@ -60,7 +54,7 @@ impl Rig {
             Case::Saturated => trial.saturated().await?,
             Case::Tls => trial.tls().await?,
             Case::Paced => trial.paced().await?,
-            Case::Nodes => trial.nodes().await?,
+            Case::Nodes => bail!("this case has no trials; run `hack/bench.sh nodes`"),
             Case::Zones => trial.each_zone().await?,
             Case::Snapshot => trial.restore_snapshot(source.path()).await?,
             Case::BackupRestore => trial.restore_backup(source.path()).await?,
@@ -77,14 +71,6 @@ impl Rig {
                     .fault(id.case.fault().context("the case has no fault")?)
                     .await?;
             }
-            Case::NearZones => trial.zones(1.5).await?,
-            Case::FarZones => trial.zones(4.0).await?,
-            Case::SmallVolume => trial.small_volume().await?,
-            Case::ColdData => trial.cold_data().await?,
-            Case::LargeValues => trial.large_values().await?,
-            Case::LargeData => trial.large_data().await?,
-            Case::LargeCopies => trial.large_copies().await?,
-            Case::ApiServer => trial.api_server().await?,
         }
         for reading in &trial.readings {
             ensure!(
@@ -97,31 +83,27 @@ impl Rig {
             id,
             readings: trial.readings,
             timeline,
-            workload: trial.workload,
-            commit: None,
         })
     }
 
     fn trial(&self, case: Case, column: Column) -> Result<Trial<'_>> {
-        let (mut paths, mut cli) = (self.paths.clone(), self.raftery.clone());
+        let mut paths = self.paths.clone();
         if let (Column::Baseline, Some(node)) = (column, &self.baseline) {
             paths.raftery_node = Some(node.clone());
-            cli = Some(node.with_file_name("raftery"))
+            paths.raftery = Some(node.with_file_name("raftery"))
                 .filter(|it| it.is_file())
-                .or(cli);
+                .or(paths.raftery);
         }
-        let (programs, system) = (Programs::new(paths)?, column.contender().system());
+        let (programs, system) = (Programs::new(paths)?, column.system());
         Ok(Trial {
             program: programs.of(system)?,
             programs,
-            cli,
             progress: &self.progress,
             sizes: self.sizes,
             megabytes: case.megabytes(&self.sizes),
             column,
             system,
             readings: Vec::new(),
-            workload: None,
         })
     }
 }

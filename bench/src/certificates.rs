@@ -7,16 +7,13 @@ use raftery_rig::certificates::{Ca, profile};
 use raftery_tls::{Tls, Usage};
 use tempfile::TempDir;
 
-/// The common name of the load generator.
-pub(crate) const CLIENT_NAME: &str = "load";
-
 /// The certificates of members and clients. Their files are removed when this is dropped.
 pub(crate) struct Certificates {
     /// Arguments with which a member requires certificates on its client and peer ports.
     pub(crate) arguments: Vec<String>,
-    /// The TLS of the load generator.
+    /// The TLS of clients.
     pub(crate) client: Tls,
-    /// The same as arguments of the load generator in Go.
+    /// The same as arguments of the load generator.
     pub(crate) client_arguments: [String; 3],
     /// The same as environment variables of `raftery`.
     pub(crate) client_environment: [(String, PathBuf); 3],
@@ -36,7 +33,7 @@ impl Certificates {
             arguments.extend(flags.map(|(flag, path)| format!("--{flag}={path}")));
             arguments.push(format!("--{prefix}client-cert-auth"));
         }
-        let client = clients.issue(&profile(CLIENT_NAME, &[], Usage::Client))?;
+        let client = clients.issue(&profile("load", &[], Usage::Client))?;
         Ok(Self {
             arguments,
             client: client.tls()?,

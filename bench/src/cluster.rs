@@ -19,7 +19,6 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::certificates::Certificates;
-use crate::wire::Connection;
 use member::Member;
 use raftery_rig::procfs;
 
@@ -172,24 +171,21 @@ impl Cluster {
         procfs::resident_bytes(&self.process_ids())
     }
 
-    /// Restarts a follower. Returns the time from its start until it answers a linearizable read.
-    pub(crate) async fn restart_follower(&mut self) -> Result<Duration> {
-        let mut follower = None;
+    /// Returns the leader's index, and the IDs of all members.
+    pub(crate) async fn leader_and_ids(&self) -> Result<(usize, Vec<u64>)> {
+        let (mut leader, mut ids) = (None, Vec::new());
         for (index, member) in self.members.iter().enumerate() {
-            let mut connection =
-                Connection::open(&member.client_url(), member.tls.as_ref()).await?;
-            let status = connection.status().await?;
+            let status = member.connect().await?.status().await?;
             let id = status.header.unwrap_or_default().member_id;
-            if status.leader != 0 && status.leader != id {
-                follower = Some(index);
-            }
+            leader = leader.or((status.leader == id).then_some(index));
+            ids.push(id);
         }
-        let index = follower.context("no member is a follower of a known leader")?;
-        self.restart(index).await
+        Ok((leader.context("no member leads")?, ids))
     }
 
-    /// Restarts a member. Returns the time from its start until it answers a linearizable read.
-    pub(crate) async fn restart(&mut self, index: usize) -> Result<Duration> {
+    /// Restarts a follower. Returns the time from its start until it answers a linearizable read.
+    pub(crate) async fn restart_follower(&mut self) -> Result<Duration> {
+        let index = (self.leader_and_ids().await?.0 + 1) % self.members.len();
         self.stop_member(index).await?;
         let member = &mut self.members[index];
         let began = Instant::now();

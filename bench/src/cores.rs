@@ -12,17 +12,16 @@ pub(crate) struct Cores {
 }
 
 impl Cores {
-    /// Gives the servers the first `server_cores`, and the load the others.
-    pub(crate) fn split(server_cores: u32) -> Result<Self> {
+    /// Gives the servers the first core, and the load the others.
+    pub(crate) fn split() -> Result<Self> {
         let all = sched_getaffinity(None).context("cannot read the cores of this process")?;
         ensure!(
-            server_cores < all.count(),
-            "--server-cores {server_cores} leaves no core for the load; this process may use {}",
-            all.count()
+            all.count() > 1,
+            "the servers and the load need a core each, but this process may use only one"
         );
         let (mut servers, mut load) = (CpuSet::new(), all);
         let usable = (0..CpuSet::MAX_CPU).filter(|core| all.is_set(*core));
-        for core in usable.take(server_cores as usize) {
+        for core in usable.take(1) {
             servers.set(core);
             load.unset(core);
         }

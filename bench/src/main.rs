@@ -9,7 +9,7 @@ use tokio::task::LocalSet;
 
 use raftery_bench::Cli;
 
-/// The load generator shares the cores with the servers, and glibc's allocator would take time from them.
+/// The writer of the fault cases shares the cores with the servers, and glibc's allocator would take time from them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -7,7 +7,7 @@ pub(crate) mod result;
 mod search;
 pub(crate) mod stored;
 mod summary;
-pub(crate) mod trial;
+mod trial;
 mod usage;
 
 use std::process::ExitCode;
@@ -28,7 +28,7 @@ use crate::progress::Progress;
 /// As in kube-apiserver.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
 /// With this share of its duration as the interval, a short run has as many compactions as twelve minutes have.
-pub(crate) const SHORT_COMPACTION_SHARE: f64 = 5.0 / 12.0;
+const SHORT_COMPACTION_SHARE: f64 = 5.0 / 12.0;
 
 /// A load that is not sustained is a result, not an error.
 pub(crate) async fn nodes(args: NodesArgs) -> Result<ExitCode> {
@@ -37,11 +37,11 @@ pub(crate) async fn nodes(args: NodesArgs) -> Result<ExitCode> {
     let machine = Machine::this(programs.directory())?;
     let setup = Setup {
         programs: &programs,
-        go_load: programs.go_load(args.go_load.as_deref())?,
+        go_load: programs.go_load()?,
         raftery: (!args.without_backup)
-            .then(|| programs.raftery(args.raftery.as_deref()))
+            .then(|| programs.raftery())
             .transpose()?,
-        cores: Cores::split(1)?,
+        cores: Cores::split()?,
         progress: &Progress::start(),
         gives_up: args.search,
     };

@@ -14,7 +14,7 @@ use raftery_rig::procfs;
 const IN_MEMORY_FILE_SYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
 
 pub(crate) struct Programs {
-    pub(crate) paths: ProgramPaths,
+    paths: ProgramPaths,
     directory: PathBuf,
     /// If set, clusters use mutual TLS.
     pub(crate) certificates: Option<Certificates>,
@@ -56,16 +56,31 @@ impl Programs {
         locate_program(explicit.as_deref(), variable, file, option)
     }
 
-    pub(crate) fn raftery(&self, explicit: Option<&Path>) -> Result<PathBuf> {
-        locate_program(explicit, "RAFTERY_BIN_DIR", "raftery", "--raftery")
+    pub(crate) fn raftery(&self) -> Result<PathBuf> {
+        locate_program(
+            self.paths.raftery.as_deref(),
+            "RAFTERY_BIN_DIR",
+            "raftery",
+            "--raftery",
+        )
     }
 
-    pub(crate) fn go_load(&self, explicit: Option<&Path>) -> Result<PathBuf> {
-        locate_program(explicit, "RAFTERY_BIN_DIR", "raftery-load", "--go-load")
+    pub(crate) fn go_load(&self) -> Result<PathBuf> {
+        locate_program(
+            self.paths.go_load.as_deref(),
+            "RAFTERY_BIN_DIR",
+            "raftery-load",
+            "--go-load",
+        )
     }
 
-    pub(crate) fn slowfs(&self, explicit: Option<&Path>) -> Result<PathBuf> {
-        locate_program(explicit, "RAFTERY_BIN_DIR", "slowfs", "--slowfs")
+    pub(crate) fn slowfs(&self) -> Result<PathBuf> {
+        locate_program(
+            None,
+            "RAFTERY_BIN_DIR",
+            "slowfs",
+            "it by running hack/bench.sh,",
+        )
     }
 
     /// Returns the name and version that the program prints for `--version`, such as `etcd 3.7.3`.

@@ -25,6 +25,8 @@ use crate::results::{self, Stamp};
 
 const ATTEMPTS_MAX: u32 = 3;
 const QUIET_TIME: Duration = Duration::from_secs(2);
+/// The run stops if the machine stays busy for this long.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(120);
 /// The limits during a trial. A virtual machine's own disk traffic causes steal time, so that limit is generous.
 const NOISE_MAX: Noise = Noise {
     foreign_percent: 5.0,
@@ -43,7 +45,6 @@ struct Run {
     /// The file that receives the record after each trial.
     saved: PathBuf,
     noise_max: Noise,
-    quiet_timeout: Duration,
 }
 
 pub(crate) async fn publish(args: PublishArgs) -> Result<ExitCode> {
@@ -60,8 +61,7 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<ExitCode> {
     // A missing permission must not show only after half an hour.
     drop(Volume::create(programs.directory(), 64).await?);
     let mut run = Run::open(&args, &programs).await?;
-    run.print_plan();
-    for (case, ..) in Case::PUBLISHED {
+    for case in Case::PUBLISHED {
         run.complete(case).await?;
     }
     let incomplete = run.record.incomplete_cases();
@@ -97,15 +97,15 @@ fn copy_inputs(checkout: &Path, directory: &Path) -> Result<()> {
 
 impl Run {
     async fn open(args: &PublishArgs, programs: &Programs) -> Result<Self> {
-        let (sizes, rounds, home, usual) = match &args.rehearse {
+        let (sizes, rounds, home, noise_max) = match &args.rehearse {
             Some(directory) => (Sizes::REHEARSAL, 1, directory.as_path(), ANY_NOISE),
             None => (Sizes::PUBLISHED, 3, programs.directory(), NOISE_MAX),
         };
         let binaries = Binaries::new([
             ("raftery-node", programs.of(System::Raftery)?),
-            ("raftery", programs.raftery(args.raftery.as_deref())?),
-            ("raftery-load", programs.go_load(None)?),
-            ("slowfs", programs.slowfs(None)?),
+            ("raftery", programs.raftery()?),
+            ("raftery-load", programs.go_load()?),
+            ("slowfs", programs.slowfs()?),
             ("etcd", programs.of(System::Etcd)?),
             ("etcdutl", tool("etcdutl")?),
         ])?;
@@ -137,7 +137,6 @@ impl Run {
         Ok(Self {
             rig: Rig {
                 paths: args.paths.clone(),
-                raftery: args.raftery.clone(),
                 baseline: None,
                 sizes,
                 progress,
@@ -145,27 +144,8 @@ impl Run {
             binaries,
             record,
             saved,
-            noise_max: Noise {
-                foreign_percent: args
-                    .foreign_percent_max
-                    .map_or(usual.foreign_percent, f64::from),
-                steal_percent: args
-                    .steal_percent_max
-                    .map_or(usual.steal_percent, f64::from),
-            },
-            quiet_timeout: args.quiet_timeout,
+            noise_max,
         })
-    }
-
-    fn print_plan(&self) {
-        eprintln!("{:<20} trials  seconds at full size", "case");
-        for (case, seconds) in seconds_left(&self.record) {
-            eprintln!(
-                "{:<20} {:>6}  {seconds:>7}",
-                case.name(),
-                self.record.missing(case).len()
-            );
-        }
     }
 
     /// Measures the missing trials of a case. If one fails, the case stays incomplete and the run continues.
@@ -174,11 +154,13 @@ impl Run {
         if missing.is_empty() {
             return Ok(());
         }
-        let seconds: u32 = seconds_left(&self.record).iter().map(|it| it.1).sum();
-        self.rig.progress.print(&format!(
-            "== {name}; planned time left: {} min",
-            seconds.div_ceil(60)
-        ));
+        let left: usize = Case::PUBLISHED
+            .map(|it| self.record.missing(it).len())
+            .iter()
+            .sum();
+        self.rig
+            .progress
+            .print(&format!("== {name}; {left} trials are left in the run"));
         self.wait_until_quiet().await?;
         match self.rig.prepare(case).await {
             Ok(source) => {
@@ -240,40 +222,12 @@ impl Run {
                 return Ok(());
             }
             ensure!(
-                began.elapsed() < self.quiet_timeout,
+                began.elapsed() < QUIET_TIMEOUT,
                 "nothing was published, because the machine is busy: {noise}. Stop the other work, and run the same command again to resume"
             );
             self.rig
                 .progress
                 .print(&format!("waiting for a quiet machine: {noise}"));
         }
-    }
-}
-
-/// Returns the planned duration of the missing trials of each case.
-fn seconds_left(record: &Record) -> [(Case, u32); Case::PUBLISHED.len()] {
-    Case::PUBLISHED.map(
-        |(case, preparation, round)| match record.missing(case).len() as u32 {
-            0 => (case, 0),
-            trials => (
-                case,
-                QUIET_TIME.as_secs() as u32
-                    + preparation
-                    + round * trials / case.columns().len() as u32,
-            ),
-        },
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_plan_fits_into_fifty_minutes() {
-        let mut record = crate::record::tests::complete();
-        record.trials.clear();
-        let seconds: u32 = seconds_left(&record).iter().map(|it| it.1).sum();
-        assert!((1..=50 * 60).contains(&seconds), "{seconds}");
     }
 }

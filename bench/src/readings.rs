@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::case::{Case, Column, TrialId};
-use crate::fault_results::PutRateTimeline;
 use crate::figures::{Spread, format_three_digits, format_with_thousands};
 
 /// Medians that differ by at most this factor are a tie.
@@ -18,7 +17,6 @@ pub(crate) enum Unit {
     Seconds,
     Millis,
     Micros,
-    Kilobytes,
     Mebibytes,
     Gigabytes,
     Percent,
@@ -41,12 +39,23 @@ pub(crate) struct TrialResult {
     pub(crate) readings: Vec<Reading>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timeline: Option<PutRateTimeline>,
-    /// The load, in cases whose rows readers compare with those of another case.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) workload: Option<String>,
-    /// The commit and the kind of build, if the trial was measured after the rest of its run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) commit: Option<String>,
+}
+
+/// The rate of puts around one fault, for the plot. Times are in seconds from the fault.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct PutRateTimeline {
+    /// Start of the timeline, before the fault and thus negative.
+    pub(crate) from: f64,
+    /// Length of each interval of the timeline, in seconds.
+    pub(crate) width: f64,
+    /// Acknowledged puts per second in each interval.
+    pub(crate) rates: Vec<f64>,
+    /// Times at which another leader was first reported, with its name.
+    pub(crate) leaders: Vec<(f64, String)>,
+    /// Time at which the fault ended.
+    pub(crate) healed: Option<f64>,
+    /// Ends of the windows in which a member was penalised, with the member's name.
+    pub(crate) penalties: Vec<(f64, String)>,
 }
 
 /// One figure of a case, with the values of all systems and rounds.
@@ -68,7 +77,6 @@ impl Unit {
             Self::Seconds => " s",
             Self::Millis => " ms",
             Self::Micros => " µs",
-            Self::Kilobytes => " kB",
             Self::Mebibytes => " MiB",
             Self::Gigabytes => " GB",
             Self::Percent | Self::Utilization => " %",

@@ -1,11 +1,11 @@
 //! The stored results of `publish`, from which the pages are generated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::case::{Case, Column, Sizes, TrialId};
+use crate::case::{Case, Sizes, TrialId};
 use crate::noise::Noise;
 use crate::readings::TrialResult;
 use crate::results::Stamp;
@@ -65,8 +65,8 @@ impl Record {
     pub(crate) fn incomplete_cases(&self) -> Vec<String> {
         let cases = Case::PUBLISHED
             .iter()
-            .filter(|it| !self.missing(it.0).is_empty());
-        cases.map(|it| it.0.name()).collect()
+            .filter(|it| !self.missing(**it).is_empty());
+        cases.map(|it| it.name()).collect()
     }
 
     /// Returns why the trials of `saved` cannot be a part of this run. The commit may differ if it builds the same binaries.
@@ -96,53 +96,6 @@ impl Record {
     pub(crate) fn forget(&mut self, cases: &[Case]) {
         self.trials.retain(|it| !cases.contains(&it.id.case));
     }
-
-    pub(crate) fn check_replaceable(&self, cases: &[Case], sizes: Sizes) -> Result<()> {
-        let is_published = |case| Case::PUBLISHED.iter().any(|it| it.0 == case);
-        if let Some(case) = cases.iter().find(|it| !is_published(**it)) {
-            bail!(
-                "the stored run has no case {}; leave out --store",
-                case.name()
-            );
-        }
-        ensure!(
-            sizes == self.sizes,
-            "the stored run has other sizes; leave out --store or the options that change them"
-        );
-        Ok(())
-    }
-
-    /// Takes trials that were measured later. Fails unless they are complete.
-    pub(crate) fn replace(
-        &mut self,
-        cases: &[Case],
-        trials: Vec<TrialResult>,
-        commit: Option<&str>,
-    ) -> Result<()> {
-        self.forget(cases);
-        self.trials
-            .extend(trials.into_iter().map(|trial| TrialResult {
-                commit: commit.map(str::to_owned),
-                ..trial
-            }));
-        let incomplete = self.incomplete_cases();
-        ensure!(
-            incomplete.is_empty(),
-            "nothing was stored, because trials of {} have failed",
-            incomplete.join(", ")
-        );
-        Ok(())
-    }
-
-    /// Returns whether both cases have measured one known workload on one build.
-    pub(crate) fn is_comparable(&self, cases: [Case; 2]) -> bool {
-        let own = self
-            .trials
-            .iter()
-            .filter(|it| cases.contains(&it.id.case) && it.id.column != Column::Limit);
-        let setups = BTreeSet::from_iter(own.map(|it| (&it.workload, &it.commit)));
-        matches!(Vec::from_iter(setups)[..], [(Some(_), _)])
-    }
 }
 
 #[cfg(test)]
@@ -165,14 +118,12 @@ pub(crate) mod tests {
             [("etcd".into(), "1".into())].into(),
             Sizes::PUBLISHED,
         );
-        let ids = Case::PUBLISHED.iter().flat_map(|it| record.missing(it.0));
+        let ids = Case::PUBLISHED.iter().flat_map(|it| record.missing(*it));
         record.trials = ids
             .map(|id| TrialResult {
                 id,
                 readings: Vec::new(),
                 timeline: None,
-                workload: Some("puts".into()),
-                commit: None,
             })
             .collect();
         record

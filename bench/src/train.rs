@@ -1,32 +1,42 @@
 //! `train`: runs the usual work on a build that records a profile for the compiler. The compiler makes what the
 //! profile lacks small instead of fast.
 
-use std::io::Write;
 use std::process::ExitCode;
-use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use clap::ValueEnum;
-use raftery_proto::etcdserverpb::{self as pb, CompactionRequest};
-use raftery_tls::Tls;
+use raftery_proto::etcdserverpb::CompactionRequest;
+use raftery_rig::wait;
 use tempfile::NamedTempFile;
 
 use crate::certificates::Certificates;
 use crate::cli::ProgramPaths;
-use crate::cluster::System;
-use crate::keys::Keys;
-use crate::load::{LoadGenerator, RunSettings};
+use crate::cluster::{Cluster, System};
+use crate::go_load::{self, Outcome};
 use crate::programs::Programs;
 use crate::progress::Progress;
-use crate::wire::Connection;
-use crate::workload::Workload;
 
-const KEY_COUNT: usize = 20_000;
-const CONNECTIONS: usize = 15;
-const WORKLOAD_TIME: Duration = Duration::from_secs(1);
-const PACED_STEPS: usize = 200;
-const PACED_PAUSE: Duration = Duration::from_millis(5);
+/// The workloads of the load generator with their callers. Each runs for a second. The paced ones have pauses in which
+/// the members' threads go to sleep.
+const WORKLOADS: [(&str, u32); 15] = [
+    ("paced-update", 1),
+    ("paced-get", 1),
+    ("paced-keep-alive", 1),
+    ("put", 256),
+    ("get", 256),
+    ("serializable-get", 256),
+    ("mix", 256),
+    ("update", 256),
+    ("put", 1),
+    ("list", 1),
+    ("list-pages", 1),
+    ("list-stream", 1),
+    ("grant", 256),
+    ("keep-alive", 256),
+    ("watch", 16),
+];
+/// An election on a busy machine can fail a step, which must not fail a build. So steps are repeated for this long.
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) async fn train(paths: ProgramPaths) -> Result<ExitCode> {
     let (progress, mut programs) = (Progress::start(), Programs::new(paths)?);
@@ -41,46 +51,33 @@ pub(crate) async fn train(paths: ProgramPaths) -> Result<ExitCode> {
             programs.certificates = Some(Certificates::create(programs.directory())?);
         }
         let mut cluster = programs.start(System::Raftery, 3, &[threads], None).await?;
-        let (endpoints, keys) = (
-            cluster.endpoints(),
-            Rc::new(Keys::new(KEY_COUNT, value_bytes)),
-        );
-        let tls = programs.certificates.as_ref().map(|all| &all.client);
-        let load = LoadGenerator::connect(&endpoints, tls, CONNECTIONS, keys).await?;
-        load.fill().await?;
-        let paced = futures::future::try_join_all(endpoints.iter().map(|url| send_paced(url, tls)));
-        // An election on a busy machine can fail a request, which must not fail a build.
-        if let Err(error) = paced.await {
-            progress.print(&format!("the paced load ended early: {error:#}"));
+        let snapshot = NamedTempFile::new_in(programs.directory())?;
+        let options = [
+            format!("-value-bytes={value_bytes}"),
+            format!("-snapshot-file={}", snapshot.path().display()),
+        ];
+        for workload in ["fill", "snapshot"] {
+            let run = async || load(&programs, &cluster, workload, 1, &options).await;
+            wait::until(&format!("{workload} succeeds"), STEP_TIMEOUT, run).await?;
         }
-        let snapshot = save_snapshot(&programs, &endpoints[0], tls).await?;
-        for &workload in Workload::value_variants() {
-            let plan = RunSettings {
-                workload,
-                callers: workload.default_callers(),
-                warm_up: Duration::ZERO,
-                measured: WORKLOAD_TIME,
+        for (workload, callers) in WORKLOADS {
+            let run = async || {
+                let outcome = load(&programs, &cluster, workload, callers, &options).await?;
+                for problem in outcome.problems() {
+                    progress.print(&format!("{workload}: {problem}"));
+                }
+                ensure!(outcome.p50_us > 0.0, "no request succeeded");
+                Ok(())
             };
-            let outcome = load.run(plan, &[]).await?;
-            ensure!(
-                outcome.operations > 0,
-                "{workload}: {}",
-                outcome.problems().join("; ")
-            );
+            wait::until(&format!("{workload} succeeds"), STEP_TIMEOUT, run).await?;
         }
-        let mut connection = Connection::open(&endpoints[0], tls).await?;
-        let revision = connection
-            .status()
-            .await?
-            .header
-            .unwrap_or_default()
-            .revision;
-        connection
-            .compact(&CompactionRequest {
-                revision,
-                physical: true,
-            })
-            .await?;
+        let mut connection = cluster.members()[0].connect().await?;
+        let header = connection.status().await?.header.unwrap_or_default();
+        let compaction = CompactionRequest {
+            revision: header.revision,
+            physical: true,
+        };
+        connection.compact(&compaction).await?;
         cluster.restart_follower().await?;
         // A member writes its profile when it exits.
         cluster.stop().await?;
@@ -93,74 +90,31 @@ pub(crate) async fn train(paths: ProgramPaths) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sends requests like those of kube-apiserver, with pauses in which the members' threads go to sleep.
-async fn send_paced(url: &str, tls: Option<&Tls>) -> Result<()> {
-    let mut connection = Connection::open(url, tls).await?;
-    let key = bytes::Bytes::from(format!("/registry/pods/{url}"));
-    let create = pb::WatchCreateRequest {
-        key: key.clone(),
-        prev_kv: true,
-        ..Default::default()
-    };
-    let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
-    let mut events = connection
-        .watch(&pb::WatchRequest { request_union })
-        .await?;
-    events.next::<pb::WatchResponse>().await?;
-    let lease = connection
-        .grant(&pb::LeaseGrantRequest { ttl: 3_600, id: 0 })
-        .await?
-        .id;
-    let renewal = pb::LeaseKeepAliveRequest { id: lease };
-    let mut renewals = connection.keep_alive(&renewal).await?;
-    for step in 0..PACED_STEPS {
-        renewals.next::<pb::LeaseKeepAliveResponse>().await?;
-        tokio::time::sleep(PACED_PAUSE).await;
-        let found = connection
-            .range(&pb::RangeRequest {
-                key: key.clone(),
-                ..Default::default()
-            })
-            .await?;
-        let revision = found.kvs.first().map_or(0, |it| it.mod_revision);
-        let unchanged = pb::Compare {
-            key: key.clone(),
-            target: pb::compare::CompareTarget::Mod.into(),
-            target_union: Some(pb::compare::TargetUnion::ModRevision(revision)),
-            ..Default::default()
-        };
-        // Objects have 1 to 8 KiB, and compress to about half.
-        let mut value = vec![0; (1 + step % 8) << 10];
-        value.chunks_mut(64).step_by(2).for_each(fastrand::fill);
-        let put = pb::PutRequest {
-            key: key.clone(),
-            value: value.into(),
-            lease: if step % 8 == 0 { lease } else { 0 },
-            ..Default::default()
-        };
-        let request = Some(pb::request_op::Request::RequestPut(put));
-        let update = pb::TxnRequest {
-            compare: vec![unchanged],
-            success: vec![pb::RequestOp { request }],
-            failure: Vec::new(),
-        };
-        ensure!(
-            connection.txn(&update).await?.succeeded,
-            "an update at {url} had a conflict"
-        );
-        events.next::<pb::WatchResponse>().await?;
-        tokio::time::sleep(PACED_PAUSE).await;
-        renewals.send(&renewal)?;
+async fn load(
+    programs: &Programs,
+    cluster: &Cluster,
+    workload: &str,
+    callers: u32,
+    options: &[String],
+) -> Result<Outcome> {
+    let mut arguments = vec![
+        format!("-endpoints={}", cluster.endpoints().join(",")),
+        format!("-workload={workload}"),
+        format!("-callers={callers}"),
+    ];
+    arguments.extend(
+        [
+            "-keys=20000",
+            "-connections=15",
+            "-rate=400",
+            "-warm-up=0s",
+            "-measured=1s",
+        ]
+        .map(String::from),
+    );
+    arguments.extend_from_slice(options);
+    if let Some(certificates) = &programs.certificates {
+        arguments.extend_from_slice(&certificates.client_arguments);
     }
-    Ok(())
-}
-
-async fn save_snapshot(programs: &Programs, url: &str, tls: Option<&Tls>) -> Result<NamedTempFile> {
-    let mut file = NamedTempFile::new_in(programs.directory())?;
-    let mut connection = Connection::open(url, tls).await?;
-    let mut parts = connection.snapshot().await?;
-    while let Some(part) = parts.next::<pb::SnapshotResponse>().await? {
-        file.write_all(&part.blob)?;
-    }
-    Ok(file)
+    go_load::execute(&programs.go_load()?, &arguments).await
 }

@@ -1,26 +1,24 @@
-//! A gRPC connection to a member, implemented directly on the `h2` crate.
+//! A connection for unary gRPC calls to a member, implemented directly on the `h2` crate.
 //!
-//! The load generator shares the cores with the measured servers, so it must use little CPU time. A
+//! The writer of the fault cases shares the cores with the measured servers, so it must use little CPU time. A
 //! unary call through tonic and hyper costs about twice as much: it adds tasks and a queue between
 //! caller and connection, and two buffers of 8 KiB for a message of 300 bytes. Servers see no
 //! difference: headers, length prefix and trailers are the same.
 
-use std::fmt;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use h2::client::{ResponseFuture, SendRequest};
-use h2::{RecvStream, SendStream};
+use h2::RecvStream;
+use h2::client::SendRequest;
 use http::header::{CONTENT_TYPE, TE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use prost::Message;
 use raftery_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, LeaseGrantRequest, LeaseGrantResponse,
-    LeaseKeepAliveRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusRequest,
-    StatusResponse, TxnRequest, TxnResponse, WatchRequest,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, StatusRequest, StatusResponse,
 };
 use raftery_tls::{Http, Tls};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -32,51 +30,12 @@ const MESSAGE_PREFIX_BYTES: usize = 5;
 /// HTTP/2 window size, large enough for a burst of answers without a window update.
 const FLOW_CONTROL_WINDOW_BYTES: u32 = 4 << 20;
 
-/// Why a gRPC call failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct CallError(String);
-
-impl CallError {
-    pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Self(reason.into())
-    }
-}
-
-impl fmt::Display for CallError {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for CallError {}
-
-impl From<h2::Error> for CallError {
-    fn from(error: h2::Error) -> Self {
-        Self(format!("connection failed: {error}"))
-    }
-}
-
-/// URLs of the gRPC methods.
-struct MethodPaths {
-    put: Uri,
-    range: Uri,
-    range_stream: Uri,
-    txn: Uri,
-    compact: Uri,
-    status: Uri,
-    grant: Uri,
-    keep_alive: Uri,
-    watch: Uri,
-}
-
-/// A connection that multiplexes any number of concurrent calls. Clones share it. After the
-/// connection has closed, all calls fail.
+/// Clones share the connection. After it has closed, all calls fail.
 #[derive(Clone)]
 pub(crate) struct Connection {
     sender: SendRequest<Bytes>,
-    paths: Rc<MethodPaths>,
-    /// Sent with each call.
-    pub(crate) token: Option<HeaderValue>,
+    /// The URL of `Put`, which is prepared because the writer calls it at a high rate.
+    put: Uri,
 }
 
 impl Connection {
@@ -103,158 +62,63 @@ impl Connection {
             None => ("http", start_http2(stream).await),
         };
         let sender = sender.with_context(|| format!("HTTP/2 handshake with {endpoint} failed"))?;
-        let path = |path: &'static str| -> Result<Uri> {
-            let url = Uri::builder().scheme(scheme).authority(address.clone());
-            Ok(url.path_and_query(path).build()?)
-        };
-        Ok(Self {
-            sender,
-            token: None,
-            paths: Rc::new(MethodPaths {
-                put: path("/etcdserverpb.KV/Put")?,
-                range: path("/etcdserverpb.KV/Range")?,
-                range_stream: path("/etcdserverpb.KV/RangeStream")?,
-                txn: path("/etcdserverpb.KV/Txn")?,
-                compact: path("/etcdserverpb.KV/Compact")?,
-                status: path("/etcdserverpb.Maintenance/Status")?,
-                grant: path("/etcdserverpb.Lease/LeaseGrant")?,
-                keep_alive: path("/etcdserverpb.Lease/LeaseKeepAlive")?,
-                watch: path("/etcdserverpb.Watch/Watch")?,
-            }),
-        })
+        let put = Uri::builder()
+            .scheme(scheme)
+            .authority(address.clone())
+            .path_and_query("/etcdserverpb.KV/Put")
+            .build()?;
+        Ok(Self { sender, put })
     }
 
-    pub(crate) async fn put(&mut self, request: &PutRequest) -> Result<PutResponse, CallError> {
-        let url = self.paths.put.clone();
-        self.call(url, request).await
+    pub(crate) async fn put(&mut self, request: &PutRequest) -> Result<PutResponse> {
+        self.call(self.put.clone(), request).await
     }
 
-    pub(crate) async fn range(
-        &mut self,
-        request: &RangeRequest,
-    ) -> Result<RangeResponse, CallError> {
-        let url = self.paths.range.clone();
-        self.call(url, request).await
-    }
-
-    pub(crate) async fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, CallError> {
-        let url = self.paths.txn.clone();
-        self.call(url, request).await
+    pub(crate) async fn range(&mut self, request: &RangeRequest) -> Result<RangeResponse> {
+        self.call_method("KV", "Range", request).await
     }
 
     pub(crate) async fn compact(
         &mut self,
         request: &CompactionRequest,
-    ) -> Result<CompactionResponse, CallError> {
-        let url = self.paths.compact.clone();
-        self.call(url, request).await
+    ) -> Result<CompactionResponse> {
+        self.call_method("KV", "Compact", request).await
     }
 
-    pub(crate) async fn status(&mut self) -> Result<StatusResponse, CallError> {
-        let url = self.paths.status.clone();
-        self.call(url, &StatusRequest {}).await
+    pub(crate) async fn status(&mut self) -> Result<StatusResponse> {
+        self.call_method("Maintenance", "Status", &StatusRequest {})
+            .await
     }
 
     pub(crate) async fn grant(
         &mut self,
         request: &LeaseGrantRequest,
-    ) -> Result<LeaseGrantResponse, CallError> {
-        let url = self.paths.grant.clone();
-        self.call(url, request).await
+    ) -> Result<LeaseGrantResponse> {
+        self.call_method("Lease", "LeaseGrant", request).await
     }
 
-    /// Calls a method of the Auth service.
-    pub(crate) async fn call_auth<A: Message + Default>(
+    /// Renews a lease on a stream with only this request.
+    pub(crate) async fn keep_alive(
         &mut self,
-        method: &str,
-        request: &impl Message,
-    ) -> Result<A> {
-        self.call_method("etcdserverpb.Auth", method, request).await
+        request: &LeaseKeepAliveRequest,
+    ) -> Result<LeaseKeepAliveResponse> {
+        self.call_method("Lease", "LeaseKeepAlive", request).await
     }
 
-    /// Calls any unary method.
+    /// Calls a method of the package `etcdserverpb` that responds with one message.
     pub(crate) async fn call_method<A: Message + Default>(
         &mut self,
         service: &str,
         method: &str,
         request: &impl Message,
     ) -> Result<A> {
-        let mut url = self.paths.put.clone().into_parts();
-        url.path_and_query = Some(format!("/{service}/{method}").parse()?);
+        let mut url = self.put.clone().into_parts();
+        url.path_and_query = Some(format!("/etcdserverpb.{service}/{method}").parse()?);
         let answer = self.call(url.try_into()?, request).await;
         answer.with_context(|| format!("{method} failed"))
     }
 
-    /// Reads a range as a stream of parts.
-    pub(crate) async fn range_stream(
-        &mut self,
-        request: &RangeRequest,
-    ) -> Result<MessageStream, CallError> {
-        let url = self.paths.range_stream.clone();
-        let mut stream = self.open_stream(url).await?;
-        stream.sending.send_data(encode_frame(request), true)?;
-        Ok(stream)
-    }
-
-    /// Reads a snapshot as a stream of parts.
-    pub(crate) async fn snapshot(&mut self) -> Result<MessageStream> {
-        let mut url = self.paths.put.clone().into_parts();
-        url.path_and_query = Some("/etcdserverpb.Maintenance/Snapshot".parse()?);
-        let mut stream = self.open_stream(url.try_into()?).await?;
-        stream.sending.send_data(encode_frame(&()), true)?;
-        Ok(stream)
-    }
-
-    /// Opens a stream that renews leases, and renews the first one.
-    pub(crate) async fn keep_alive(
-        &mut self,
-        first: &LeaseKeepAliveRequest,
-    ) -> Result<MessageStream, CallError> {
-        let url = self.paths.keep_alive.clone();
-        let mut stream = self.open_stream(url).await?;
-        stream.send(first)?;
-        Ok(stream)
-    }
-
-    /// Opens a stream with one watcher.
-    pub(crate) async fn watch(
-        &mut self,
-        request: &WatchRequest,
-    ) -> Result<MessageStream, CallError> {
-        let url = self.paths.watch.clone();
-        let mut stream = self.open_stream(url).await?;
-        stream.send(request)?;
-        Ok(stream)
-    }
-
-    async fn open_stream(&mut self, url: Uri) -> Result<MessageStream, CallError> {
-        let (response, sending) = self.send_head(url).await?;
-        Ok(MessageStream {
-            sending,
-            state: StreamState::Opening(response),
-            received: BytesMut::new(),
-        })
-    }
-
-    async fn call<A: Message + Default>(
-        &mut self,
-        url: Uri,
-        request: &impl Message,
-    ) -> Result<A, CallError> {
-        let (response, mut sending) = self.send_head(url).await?;
-        sending.send_data(encode_frame(request), true)?;
-        let mut body = open_body(response).await?;
-        let message = read_body(&mut body).await?;
-        let trailers = body.trailers().await?;
-        check_status(&trailers.unwrap_or_default())?;
-        decode_frame(message)
-    }
-
-    /// Starts a call. Its messages follow.
-    async fn send_head(
-        &mut self,
-        url: Uri,
-    ) -> Result<(ResponseFuture, SendStream<Bytes>), CallError> {
+    async fn call<A: Message + Default>(&mut self, url: Uri, request: &impl Message) -> Result<A> {
         std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
         let mut head = Request::new(());
         *head.method_mut() = Method::POST;
@@ -262,68 +126,20 @@ impl Connection {
         let headers = head.headers_mut();
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        if let Some(token) = &self.token {
-            headers.insert(HeaderName::from_static("token"), token.clone());
+        let (response, mut sending) = self.sender.send_request(head, false)?;
+        sending.send_data(encode_frame(request), true)?;
+        let response = response.await?;
+        if response.headers().contains_key("grpc-status") {
+            check_status(response.headers())?;
         }
-        Ok(self.sender.send_request(head, false)?)
+        let mut body = response.into_body();
+        let message = read_body(&mut body).await?;
+        check_status(&body.trailers().await?.unwrap_or_default())?;
+        decode_frame(message)
     }
 }
 
-/// A call whose answer has many messages.
-pub(crate) struct MessageStream {
-    sending: SendStream<Bytes>,
-    state: StreamState,
-    /// The received bytes of an incomplete message.
-    received: BytesMut,
-}
-
-enum StreamState {
-    Opening(ResponseFuture),
-    Open(RecvStream),
-}
-
-impl MessageStream {
-    /// Sends another message.
-    pub(crate) fn send(&mut self, message: &impl Message) -> Result<(), CallError> {
-        Ok(self.sending.send_data(encode_frame(message), false)?)
-    }
-
-    /// Returns the next message, or `None` at the end of the stream.
-    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, CallError> {
-        loop {
-            if let Some(frame) = split_frame(&mut self.received) {
-                return decode_frame(frame).map(Some);
-            }
-            let body = match &mut self.state {
-                StreamState::Opening(response) => {
-                    self.state = StreamState::Open(open_body(response).await?);
-                    continue;
-                }
-                StreamState::Open(body) => body,
-            };
-            let Some(chunk) = body.data().await else {
-                let trailers = body.trailers().await?;
-                check_status(&trailers.unwrap_or_default())?;
-                return Ok(None);
-            };
-            let chunk = chunk?;
-            body.flow_control().release_capacity(chunk.len())?;
-            self.received.extend_from_slice(&chunk);
-        }
-    }
-}
-
-async fn open_body(
-    response: impl Future<Output = Result<http::Response<RecvStream>, h2::Error>>,
-) -> Result<RecvStream, CallError> {
-    let response = response.await?;
-    if response.headers().contains_key("grpc-status") {
-        check_status(response.headers())?;
-    }
-    Ok(response.into_body())
-}
-
-async fn read_body(body: &mut RecvStream) -> Result<Bytes, CallError> {
+async fn read_body(body: &mut RecvStream) -> Result<Bytes> {
     // Most answers are a single frame, which is returned without copying.
     let mut first = Bytes::new();
     let mut rest: Option<BytesMut> = None;
@@ -350,37 +166,30 @@ fn encode_frame(message: &impl Message) -> Bytes {
     frame.freeze()
 }
 
-/// Removes the first message, with its prefix. Returns `None` if it isn't complete.
-fn split_frame(received: &mut BytesMut) -> Option<Bytes> {
-    let mut length = received.get(1..MESSAGE_PREFIX_BYTES)?;
-    let bytes = MESSAGE_PREFIX_BYTES + length.get_u32() as usize;
-    (received.len() >= bytes).then(|| received.split_to(bytes).freeze())
-}
-
 /// Decodes the single message of an answer.
-fn decode_frame<A: Message + Default>(mut frame: Bytes) -> Result<A, CallError> {
-    if frame.len() < MESSAGE_PREFIX_BYTES {
-        return Err(CallError::new("the answer contains no message"));
-    }
+fn decode_frame<A: Message + Default>(mut frame: Bytes) -> Result<A> {
+    ensure!(
+        frame.len() >= MESSAGE_PREFIX_BYTES,
+        "the answer contains no message"
+    );
     let is_compressed = frame.get_u8() != 0;
     let length = frame.get_u32() as usize;
-    if is_compressed || length != frame.len() {
-        return Err(CallError::new(
-            "the answer isn't a single uncompressed message",
-        ));
-    }
-    A::decode(frame).map_err(|error| CallError(format!("cannot decode the answer: {error}")))
+    ensure!(
+        !is_compressed && length == frame.len(),
+        "the answer isn't a single uncompressed message"
+    );
+    A::decode(frame).context("cannot decode the answer")
 }
 
-fn check_status(headers: &HeaderMap) -> Result<(), CallError> {
+fn check_status(headers: &HeaderMap) -> Result<()> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         Some("0") => Ok(()),
         Some(code) => {
             let message = text("grpc-message").unwrap_or_default();
-            Err(CallError(format!("gRPC status {code}: {message}")))
+            bail!("gRPC status {code}: {message}")
         }
-        None => Err(CallError::new("the answer has no grpc-status")),
+        None => bail!("the answer has no grpc-status"),
     }
 }
 
@@ -448,22 +257,7 @@ mod tests {
         };
         let frame = encode_frame(&request);
         assert_eq!(&frame[..MESSAGE_PREFIX_BYTES], [0, 0, 0, 0, 6]);
-        assert_eq!(decode_frame::<PutRequest>(frame), Ok(request));
-    }
-
-    #[test]
-    fn messages_of_a_stream_are_split() {
-        let request = PutRequest {
-            key: "k".into(),
-            ..Default::default()
-        };
-        let frame = encode_frame(&request);
-        let mut received = BytesMut::from(&[&frame[..], &frame[..4]].concat()[..]);
-        assert_eq!(split_frame(&mut received), Some(frame.clone()));
-        assert_eq!(split_frame(&mut received), None);
-        received.extend_from_slice(&frame[4..]);
-        assert_eq!(split_frame(&mut received), Some(frame));
-        assert!(received.is_empty());
+        assert_eq!(decode_frame::<PutRequest>(frame).unwrap(), request);
     }
 
     #[test]
@@ -478,7 +272,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         assert!(check_status(&headers).is_err());
         headers.insert("grpc-status", HeaderValue::from_static("0"));
-        assert_eq!(check_status(&headers), Ok(()));
+        check_status(&headers).unwrap();
         headers.insert("grpc-status", HeaderValue::from_static("14"));
         headers.insert("grpc-message", HeaderValue::from_static("no leader"));
         let error = check_status(&headers).unwrap_err();

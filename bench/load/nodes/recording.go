@@ -29,6 +29,9 @@ type Watch struct {
 	ProgressNotify bool   `json:"progress_notify,omitempty"`
 }
 
+// The recording holds what a real kube-apiserver sent to etcd. It is fixed, so that runs stay comparable. The program
+// that recorded it is bench/load/record in release 0.12.0.
+//
 //go:embed recording
 var recording embed.FS
 

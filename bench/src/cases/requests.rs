@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use raftery_rig::ports::free_port;
 use raftery_rig::process::Process;
 use raftery_rig::proxy::{Link, Shape};
@@ -55,7 +55,6 @@ impl Trial<'_> {
     /// Both rows of saturated puts come from here, so that they differ only in TLS.
     async fn saturate_with_puts(&mut self, title: &str) -> Result<(Cluster, Servers)> {
         let mut options = self.saturated_size();
-        self.workload = Some(format!("fill, put {options}"));
         if let Some(certificates) = &self.programs.certificates {
             options += &format!(" {}", certificates.client_arguments.join(" "));
         }
@@ -115,7 +114,7 @@ impl Trial<'_> {
             self.note_quantiles(GET, &get);
             return Ok(());
         }
-        let mut cluster = Cluster::start(ClusterSettings {
+        let cluster = Cluster::start(ClusterSettings {
             has_proxies: true,
             ..self.settings(3)
         })
@@ -131,13 +130,7 @@ impl Trial<'_> {
         );
         let mut urls = cluster.endpoints();
         self.fill(&urls[0], &size).await?;
-        let mut leader = None;
-        for (index, member) in cluster.members().iter().enumerate() {
-            if member.read_metric("etcd_server_is_leader").await? > 0.0 {
-                leader = Some(index);
-            }
-        }
-        urls.rotate_left(leader.context("no member leads")?);
+        urls.rotate_left(cluster.leader_and_ids().await?.0);
         for (role, url) in ROLES.iter().zip(&urls) {
             let outcome = self.load(url, "paced-put", &size).await?;
             self.note_quantiles(&format!("Put at {role}"), &cost_of(&outcome));
@@ -149,7 +142,7 @@ impl Trial<'_> {
 
     async fn put_on_floor(&self, options: &str) -> Result<Outcome> {
         let (cores, log) = (
-            Cores::split(1)?,
+            Cores::split()?,
             tempfile::NamedTempFile::new_in(self.programs.directory())?,
         );
         let (mut urls, mut processes) = (Vec::new(), Vec::new());
@@ -168,7 +161,7 @@ impl Trial<'_> {
     }
 
     async fn bare(&self, request: Request, rate: u32, round_trip: Duration) -> Result<Cost> {
-        let cores = Cores::split(1)?;
+        let cores = Cores::split()?;
         let cluster = BareCluster {
             directory: self.programs.directory(),
             cores: cores.servers,
@@ -182,7 +175,7 @@ impl Trial<'_> {
 
     /// Starts three members that share one core.
     async fn start_pinned(&self) -> Result<(Cluster, Servers)> {
-        let cores = Cores::split(1)?;
+        let cores = Cores::split()?;
         let cluster = cores
             .on(cores.servers, Cluster::start(self.settings(3)))
             .await?;
@@ -198,7 +191,7 @@ impl Trial<'_> {
         options: &str,
     ) -> Result<Outcome> {
         let (cores, ids) = (
-            Cores::split(1)?,
+            Cores::split()?,
             Vec::from_iter(ids.iter().map(u32::to_string)),
         );
         let options = format!(
@@ -212,7 +205,7 @@ impl Trial<'_> {
     }
 
     fn durations(&self) -> String {
-        let warm_up = self.pause(Duration::from_secs(1)).as_millis();
+        let warm_up = self.sizes.pause(Duration::from_secs(1)).as_millis();
         format!("-warm-up={warm_up}ms -measured={}s", self.sizes.seconds)
     }
 

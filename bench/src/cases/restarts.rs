@@ -1,4 +1,4 @@
-//! The cases with a restarted member and with an idle cluster.
+//! The cases with a restarted member.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,6 @@ use tokio::process::Command;
 use super::trial::{Trial, read_through};
 use crate::case::Column;
 use crate::cluster::Cluster;
-use crate::headline::idle;
 use crate::readings::Unit;
 
 const RESTART: &str = "Restart";
@@ -29,7 +28,7 @@ impl Trial<'_> {
         let memory = cluster.resident_bytes()? >> 20;
         let took = cluster.restart_follower().await?;
         self.note(RESTART, took.as_secs_f64() * 1e3, Unit::Millis);
-        let busy = self.pause(Duration::from_secs(3)).as_millis();
+        let busy = self.sizes.pause(Duration::from_secs(3)).as_millis();
         let puts = format!("{size} -connections=16 -warm-up=0s -measured={busy}ms");
         self.load(&urls.join(","), "put", &puts).await?;
         let took = cluster.restart_follower().await?;
@@ -51,16 +50,6 @@ impl Trial<'_> {
         read_through(file.path())?;
         file.as_file().sync_all()?;
         self.note(RESTART, began.elapsed().as_secs_f64() * 1e3, Unit::Millis);
-        Ok(())
-    }
-
-    pub(super) async fn idle(&mut self) -> Result<()> {
-        let pauses = [idle::SETTLE_TIME, idle::RENEWAL_INTERVAL].map(|it| self.pause(it));
-        let [(_, syncs), (_, bytes), (_, share)] =
-            idle::observe(&self.programs, self.system, pauses, 1).await?;
-        self.note("Syncs per second", syncs, Unit::Number);
-        self.note("Written per day", bytes / 1e9, Unit::Gigabytes);
-        self.note("Share of a core", share * 100.0, Unit::Percent);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The cases that restore a snapshot or a backup.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -12,15 +12,13 @@ use futures::future::try_join_all;
 use raftery_proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use raftery_rig::launcher::Server;
 use raftery_rig::process::Process;
+use rustix::fs::{Advice, fadvise};
 
 use super::bare::write_sequentially;
-use super::kubernetes::file_bytes;
-use super::rented::evict;
 use super::trial::{STEP_TIMEOUT, Trial, read_through, wait_until_listening};
 use super::volume::Volume;
 use crate::case::Column;
 use crate::cluster::{Cluster, ClusterSettings};
-use crate::keys::{KEY_PREFIX, KEY_RANGE_END};
 use crate::programs::tool;
 use crate::readings::Unit;
 use crate::wire::Connection;
@@ -49,15 +47,15 @@ struct Restored {
 
 /// The most memory and scratch space that a command used.
 #[derive(Default)]
-pub(super) struct Peaks {
-    pub(super) mib: u64,
+struct Peaks {
+    mib: u64,
     scratch_bytes: u64,
 }
 
 impl Trial<'_> {
     pub(super) async fn write_snapshot(&self, source: &Path) -> Result<()> {
         self.ensure_room(800)?;
-        let cluster = self.start(1, None).await?;
+        let cluster = self.start_single().await?;
         let url = &cluster.endpoints()[0];
         self.write_values(
             url,
@@ -70,7 +68,7 @@ impl Trial<'_> {
 
     pub(super) async fn write_backup(&self, source: &Path) -> Result<()> {
         self.ensure_room(450)?;
-        let cluster = self.start(1, None).await?;
+        let cluster = self.start_single().await?;
         let (url, keys) = (&cluster.endpoints()[0], self.backup_keys());
         self.write_values(url, keys, BACKUP_VALUE_BYTES).await?;
         let backup = self.raftery(source, url, "backup run ./bucket")?;
@@ -103,7 +101,7 @@ impl Trial<'_> {
             self.bytes() / SNAPSHOT_VALUE_BYTES,
         );
         let restore = async |method| {
-            rustix::fs::syncfs(fs::File::open(parent)?)?;
+            rustix::fs::syncfs(File::open(parent)?)?;
             read_through(&source.join(SNAPSHOT))?;
             let (_, it) = self.restore(self.settings(3), source, method, keys).await?;
             anyhow::Ok((it.seconds, it.written_bytes))
@@ -287,6 +285,20 @@ impl Trial<'_> {
         Ok(())
     }
 
+    /// Starts the command line in `directory`, with `scratch` below it for temporary files.
+    fn raftery(&self, directory: &Path, url: &str, words: &str) -> Result<Process> {
+        fs::create_dir_all(directory.join("scratch"))?;
+        let mut command = Command::new(self.programs.raftery()?);
+        command
+            .args(words.split(' '))
+            .current_dir(directory)
+            .env("ETCDCTL_ENDPOINTS", url)
+            .env("TMPDIR", "scratch")
+            .env_remove("RAFTERY_ENDPOINT");
+        let log = directory.join(words.replace(['/', ' '], "-"));
+        Process::start(words, &command, &log)
+    }
+
     fn bytes(&self) -> u64 {
         self.megabytes * 1_000_000
     }
@@ -326,7 +338,7 @@ async fn run_etcdutl(member: &Server, source: &Path) -> Result<Peaks> {
 }
 
 /// Waits until a command that was started in `directory` has succeeded.
-pub(super) async fn finish(mut process: Process, directory: &Path) -> Result<Peaks> {
+async fn finish(mut process: Process, directory: &Path) -> Result<Peaks> {
     let (began, mut peaks, scratch) = (
         Instant::now(),
         Peaks::default(),
@@ -366,6 +378,24 @@ fn unlinked_bytes(id: u32, directory: &Path) -> u64 {
     BTreeMap::from_iter(sizes).values().sum()
 }
 
+/// A file that is deleted meanwhile counts as empty.
+fn file_bytes(path: &Path) -> u64 {
+    match path.read_dir() {
+        Ok(entries) => entries.flatten().map(|it| file_bytes(&it.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |it| it.len()),
+    }
+}
+
+/// Drops all files below `path` from the page cache, as a reboot does.
+fn evict(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return path.read_dir()?.try_for_each(|entry| evict(&entry?.path()));
+    }
+    let file = File::open(path)?;
+    file.sync_data()?;
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+}
+
 fn written_bytes(id: u32) -> Result<u64> {
     let text = fs::read_to_string(format!("/proc/{id}/io"))?;
     let bytes = text
@@ -376,8 +406,8 @@ fn written_bytes(id: u32) -> Result<u64> {
 
 async fn count_keys(url: &str) -> Result<u64> {
     let request = RangeRequest {
-        key: KEY_PREFIX.into(),
-        range_end: KEY_RANGE_END.into(),
+        key: "bench/".into(),
+        range_end: "bench0".into(),
         count_only: true,
         ..RangeRequest::default()
     };

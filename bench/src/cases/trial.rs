@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use super::rented::{Limit, evict};
 use crate::case::{Column, Sizes};
 use crate::cluster::{Cluster, ClusterSettings, System};
+use crate::fault_case::FaultCase;
+use crate::faults::FaultTrial;
 use crate::go_load::{Outcome, execute};
 use crate::programs::Programs;
 use crate::progress::Progress;
-use crate::readings::{Reading, Unit};
+use crate::readings::{PutRateTimeline, Reading, Unit};
 
-pub(super) const OPERATIONS_PER_SECOND: u64 = 3_000;
 /// Work in the background can end in this time.
-pub(super) const SETTLE_TIME: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// No step with large data may take longer.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -28,10 +28,7 @@ pub(super) struct Trial<'a> {
     pub(super) column: Column,
     pub(super) system: System,
     pub(super) program: PathBuf,
-    /// The command line, unless it is the default one.
-    pub(super) cli: Option<PathBuf>,
     pub(super) readings: Vec<Reading>,
-    pub(super) workload: Option<String>,
 }
 
 impl Trial<'_> {
@@ -45,27 +42,9 @@ impl Trial<'_> {
         });
     }
 
-    /// Shortens a pause in a smoke test.
-    pub(super) fn pause(&self, full: Duration) -> Duration {
-        full / if self.sizes.is_quick { 10 } else { 1 }
-    }
-
     /// Lowers a number of keys in a smoke test.
     pub(super) fn keys(&self, full: u64) -> u64 {
         full / if self.sizes.is_quick { 100 } else { 1 }
-    }
-
-    pub(super) fn note_latency(&mut self, calls: &str, outcome: &Outcome) {
-        self.note(
-            &format!("p50 of {calls}"),
-            outcome.p50_us / 1e3,
-            Unit::Millis,
-        );
-        self.note(
-            &format!("p99 of {calls}"),
-            outcome.p99_us / 1e3,
-            Unit::Millis,
-        );
     }
 
     /// Fails unless the disk has room for so many percent of `--megabytes`.
@@ -100,12 +79,11 @@ impl Trial<'_> {
         }
     }
 
-    pub(super) async fn start(&self, members: usize, slowfs: Option<&Path>) -> Result<Cluster> {
+    /// Starts one member with room for `--megabytes`.
+    pub(super) async fn start_single(&self) -> Result<Cluster> {
         let settings = ClusterSettings {
             arguments: &[&self.quota_flag()],
-            slowfs,
-            has_proxies: slowfs.is_some(),
-            ..self.settings(members)
+            ..self.settings(1)
         };
         Cluster::start(settings).await
     }
@@ -113,28 +91,17 @@ impl Trial<'_> {
     /// Writes each key once, and lets the background work end.
     pub(super) async fn fill(&self, url: &str, size: &str) -> Result<()> {
         self.load(url, "fill", size).await?;
-        tokio::time::sleep(self.pause(SETTLE_TIME)).await;
+        tokio::time::sleep(self.sizes.pause(SETTLE_TIME)).await;
         Ok(())
     }
 
-    /// Returns the volume and the memory that a process now has.
-    pub(super) fn rent(&self, id: u32) -> Result<[Limit; 2]> {
-        let volume = Limit::volume(id, self.programs.directory(), OPERATIONS_PER_SECOND)?;
-        Ok([volume, Limit::memory(id, self.sizes.memory_mib << 20)?])
-    }
-
-    /// Starts the only member again as after a reboot, on a rented machine. Returns the seconds until it serves.
-    pub(super) async fn reboot(&self, cluster: &mut Cluster) -> Result<(f64, [Limit; 2])> {
-        tokio::time::sleep(SETTLE_TIME).await;
-        cluster.stop_member(0).await?;
-        evict(cluster.directory())?;
-        let began = Instant::now();
-        cluster.members()[0].start()?;
-        let limits = self.rent(cluster.process_ids()[0])?;
-        cluster.members()[0]
-            .wait_until_ready_within(STEP_TIMEOUT)
-            .await?;
-        Ok((began.elapsed().as_secs_f64(), limits))
+    pub(super) async fn fault(&mut self, case: FaultCase) -> Result<Option<PutRateTimeline>> {
+        let trial = FaultTrial::start(&self.programs, self.sizes, case, self.column).await?;
+        let (figures, timeline) = trial.run().await?;
+        for (name, value, unit) in figures {
+            self.note(name, value, unit);
+        }
+        Ok(timeline)
     }
 
     /// Fails if a call fails. Each of the `options` begins with a dash.
@@ -148,7 +115,7 @@ impl Trial<'_> {
             "endpoints={endpoints} -workload={workload} -connections=1 -warm-up=500ms {options}"
         );
         let arguments = Vec::from_iter(words.split(" -").map(|it| format!("-{it}")));
-        let outcome: Outcome = execute(&self.programs.go_load(None)?, &arguments).await?;
+        let outcome: Outcome = execute(&self.programs.go_load()?, &arguments).await?;
         if let Some(problem) = outcome.problems().next() {
             bail!("{workload}: {problem}");
         }

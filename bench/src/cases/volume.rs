@@ -14,8 +14,8 @@ use rustix::fs::{major, minor};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::rented::{BYTES_PER_SECOND, own_group};
-use super::trial::OPERATIONS_PER_SECOND;
+const BYTES_PER_SECOND: u64 = 125_000_000;
+const OPERATIONS_PER_SECOND: u64 = 3_000;
 
 /// When dropped, the volume is unmounted and removed.
 pub(crate) struct Volume {
@@ -58,7 +58,7 @@ impl Volume {
             "{} is not mounted",
             self.path.display()
         );
-        for group in BTreeSet::from(["/sys/fs/cgroup/blkio".into(), own_group("blkio")?]) {
+        for group in BTreeSet::from(["/sys/fs/cgroup/blkio".into(), own_group()?]) {
             for way in ["read", "write"] {
                 for (unit, budget) in [("iops", operations), ("bps", bytes)] {
                     let file = group.join(format!("blkio.throttle.{way}_{unit}_device"));
@@ -87,4 +87,13 @@ impl Drop for Volume {
             eprintln!("cannot unmount {}; run umount", self.path.display());
         }
     }
+}
+
+/// Returns the directory of this process's blkio cgroup.
+fn own_group() -> Result<PathBuf> {
+    let groups = fs::read_to_string("/proc/self/cgroup")?;
+    let (_, own) = (groups.lines())
+        .find_map(|line| line.split_once(":blkio:"))
+        .context("this case needs the controller blkio of cgroup v1")?;
+    Ok(format!("/sys/fs/cgroup/blkio{own}").into())
 }

@@ -35,7 +35,7 @@ pub(crate) struct Member {
     disk: Option<SlowFs>,
     server: Server,
     /// The TLS of the member's clients.
-    pub(super) tls: Option<Tls>,
+    tls: Option<Tls>,
     program: PathBuf,
 }
 
@@ -100,6 +100,10 @@ impl Member {
         self.server.start(&self.program)
     }
 
+    pub(crate) async fn connect(&self) -> Result<Connection> {
+        Connection::open(&self.client_url(), self.tls.as_ref()).await
+    }
+
     pub(crate) fn disk(&mut self) -> Result<&mut SlowFs> {
         let disk = self.disk.as_mut();
         disk.context("the cluster was started without fault injection")
@@ -134,19 +138,15 @@ impl Member {
                 );
             }
             let read = send_linearizable_read(&url, self.tls.as_ref());
-            match tokio::time::timeout(READ_TIMEOUT, read).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(error)) => ensure!(
-                    began.elapsed() < limit,
-                    "member {name} isn't ready: {error:#}; end of its log:\n{}",
-                    process.last_log_lines()
-                ),
-                Err(_) => ensure!(
-                    began.elapsed() < limit,
-                    "member {name} doesn't answer; end of its log:\n{}",
-                    process.last_log_lines()
-                ),
-            }
+            let Err(error) = (async { tokio::time::timeout(READ_TIMEOUT, read).await? }).await
+            else {
+                return Ok(());
+            };
+            ensure!(
+                began.elapsed() < limit,
+                "member {name} isn't ready: {error:#}; end of its log:\n{}",
+                process.last_log_lines()
+            );
             tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
     }

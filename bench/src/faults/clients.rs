@@ -1,15 +1,14 @@
 //! The puts of the fault benchmarks, which the rig's writer sends, and the check for lost puts.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
-use raftery_proto::etcdserverpb::RangeRequest;
-use raftery_rig::writer::{Pace, Settings, Writer};
+use raftery_proto::etcdserverpb::{PutRequest, RangeRequest};
+use raftery_rig::writer::{Pace, Protocol, Put, Settings, Writer};
 
+use crate::fault_case::FaultCase;
 use crate::wire::Connection;
-use crate::writer::Puts;
 
 /// Number of clients that share a constant rate. Every member gets the same number of clients,
 /// whether two or three members are available.
@@ -21,55 +20,72 @@ const KEY_PREFIX: &str = "faults/";
 const KEY_RANGE_END: &str = "faults0";
 /// Keys per request when the acknowledged puts are read back.
 const KEYS_PER_READ: i64 = 5_000;
-/// Each value begins with the put's sequence number, which has this length.
-const PUT_NUMBER_BYTES: usize = 8;
+/// Each value begins with the put's sequence number.
+const VALUE_BYTES: usize = 256;
+const PUTS_PER_SECOND: u32 = 200;
+/// Number of callers that each send one put at a time to a leader with a slow disk.
+const CALLERS: usize = 32;
+/// The timeout of a request during a failover.
+pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_millis(200);
+/// The timeout of a put in the other cases, where slow responses count.
+const PUT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many puts the clients send.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PutLoad {
-    /// A constant number of puts per second, regardless of their results.
-    Constant(u32),
-    /// A number of concurrent callers, each with one put at a time.
-    Callers(u32),
+struct Puts;
+
+impl Protocol for Puts {
+    type Connection = Connection;
+
+    async fn connect(&self, endpoint: &str) -> Result<Connection> {
+        Connection::open(endpoint, None).await
+    }
+
+    fn key(&self, _: usize, sequence: u64) -> String {
+        format!("{KEY_PREFIX}{:08}", sequence % KEY_COUNT)
+    }
+
+    async fn put(&self, connection: &mut Connection, put: &Put) -> Result<i64> {
+        let mut value = BytesMut::zeroed(VALUE_BYTES);
+        value[..size_of::<u64>()].copy_from_slice(&put.sequence.to_be_bytes());
+        let request = PutRequest {
+            key: put.key.clone().into(),
+            value: value.freeze(),
+            ..Default::default()
+        };
+        let answer = connection.put(&request).await?;
+        Ok(answer.header.unwrap_or_default().revision)
+    }
 }
 
-/// Starts the clients, spread evenly over the members.
-pub(crate) fn start_writer(
-    endpoints: Vec<String>,
-    load: PutLoad,
-    timeout: Duration,
-    value_bytes: usize,
-) -> Writer {
-    let (clients, pace) = match load {
-        PutLoad::Constant(per_second) => (CLIENT_COUNT, Pace::Constant(per_second)),
-        PutLoad::Callers(callers) => (callers as usize, Pace::ClosedLoop),
-    };
-    let puts = Puts {
-        key: Box::new(|sequence| format!("{KEY_PREFIX}{:08}", sequence % KEY_COUNT)),
-        value: Box::new(move |sequence| {
-            let mut value = BytesMut::zeroed(value_bytes.max(PUT_NUMBER_BYTES));
-            value[..PUT_NUMBER_BYTES].copy_from_slice(&sequence.to_be_bytes());
-            value.freeze()
-        }),
-        shared: HashMap::new(),
+/// Starts the clients of a case, spread evenly over the members.
+pub(super) fn start_writer(endpoints: Vec<String>, case: FaultCase) -> Writer {
+    let constant = Pace::Constant(PUTS_PER_SECOND);
+    let (clients, pace, timeout) = match case {
+        FaultCase::LeaderKilled | FaultCase::LeaderFrozen => {
+            (CLIENT_COUNT, constant, FAILOVER_TIMEOUT)
+        }
+        FaultCase::Loss => (CLIENT_COUNT, constant, PUT_TIMEOUT),
+        FaultCase::LeaderSync200 => (CALLERS, Pace::ClosedLoop, PUT_TIMEOUT),
+        // The load generator sends all requests.
+        FaultCase::GreedySmall | FaultCase::GreedyLargeNarrow => (0, Pace::ClosedLoop, PUT_TIMEOUT),
     };
     let settings = Settings {
         clients,
         pace,
         timeout,
     };
-    puts.start(endpoints, settings)
+    Writer::start(Puts, endpoints, settings, |tasks, it| {
+        tasks.spawn_local(it.run())
+    })
 }
 
-/// Checks whether the puts that were acknowledged between two times can still be read. Returns
-/// the number of lost puts and the number of checked puts. Puts whose keys were overwritten
-/// since aren't checked.
+/// Returns how many of the puts that were acknowledged between two times cannot be read. Puts whose keys were
+/// overwritten since aren't checked.
 pub(crate) async fn count_lost_puts(
     writer: &Writer,
     endpoint: &str,
     from: Duration,
     to: Duration,
-) -> Result<(u64, u64)> {
+) -> Result<usize> {
     let overwritten = writer.sent().saturating_sub(KEY_COUNT);
     let checked: Vec<u64> = writer
         .history()
@@ -84,8 +100,7 @@ pub(crate) async fn count_lost_puts(
         let stored = found[(**sequence % KEY_COUNT) as usize];
         stored.is_none_or(|stored| stored < **sequence)
     };
-    let lost = checked.iter().filter(is_lost).count();
-    Ok((lost as u64, checked.len() as u64))
+    Ok(checked.iter().filter(is_lost).count())
 }
 
 /// Reads all keys. Returns for each key the sequence number of the put that wrote its value.

@@ -1,6 +1,5 @@
 //! Polls every member for its view of the current leader.
 
-use crate::fault_results::LEADER_POLL_INTERVAL;
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -11,6 +10,8 @@ use tokio::task::JoinSet;
 use super::observed_leaders::ObservedLeaders;
 use crate::wire::Connection;
 
+/// The resolution of the time at which a new leader is seen.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for a member's answer to a poll. A member that doesn't answer in time counts as
 /// unavailable.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);

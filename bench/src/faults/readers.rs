@@ -12,6 +12,7 @@ use raftery_proto::etcdserverpb::RangeRequest;
 use raftery_rig::writer::Writer;
 use tokio::task::JoinSet;
 
+use super::clients::FAILOVER_TIMEOUT;
 use crate::wire::Connection;
 
 /// Pause of a reader between an answer and its next read.
@@ -19,47 +20,39 @@ const READ_PAUSE: Duration = Duration::from_millis(5);
 
 /// Running readers. They stop when this is dropped.
 pub(crate) struct Readers {
-    counts: Rc<ReadCounts>,
+    stale: Rc<Cell<u64>>,
     _tasks: JoinSet<()>,
-}
-
-#[derive(Default)]
-struct ReadCounts {
-    answered: Cell<u64>,
-    stale: Cell<u64>,
 }
 
 impl Readers {
     /// Starts the readers. They compare their revisions with those of the writer's puts.
-    pub(crate) fn start(endpoints: &[String], deadline: Duration, writer: &Rc<Writer>) -> Self {
-        let counts = Rc::new(ReadCounts::default());
+    pub(crate) fn start(endpoints: &[String], writer: &Rc<Writer>) -> Self {
+        let stale = Rc::default();
         let mut tasks = JoinSet::new();
         for endpoint in endpoints {
             let reader = Reader {
                 endpoint: endpoint.clone(),
-                deadline,
                 writer: Rc::clone(writer),
-                counts: Rc::clone(&counts),
+                stale: Rc::clone(&stale),
             };
             tasks.spawn_local(reader.read());
         }
         Self {
-            counts,
+            stale,
             _tasks: tasks,
         }
     }
 
-    /// Returns the number of stale answers and of all answers since the last call.
-    pub(crate) fn take_counts(&self) -> (u64, u64) {
-        (self.counts.stale.take(), self.counts.answered.take())
+    /// Returns the number of stale answers since the last call.
+    pub(crate) fn take_stale(&self) -> u64 {
+        self.stale.take()
     }
 }
 
 struct Reader {
     endpoint: String,
-    deadline: Duration,
     writer: Rc<Writer>,
-    counts: Rc<ReadCounts>,
+    stale: Rc<Cell<u64>>,
 }
 
 impl Reader {
@@ -68,14 +61,10 @@ impl Reader {
         loop {
             let before = self.writer.history().revision;
             let read = read_revision(&mut connection, &self.endpoint);
-            match tokio::time::timeout(self.deadline, read).await {
-                Ok(Ok(revision)) => {
-                    let counts = &self.counts;
-                    counts.answered.set(counts.answered.get() + 1);
-                    counts
-                        .stale
-                        .set(counts.stale.get() + u64::from(revision < before));
-                }
+            match tokio::time::timeout(FAILOVER_TIMEOUT, read).await {
+                Ok(Ok(revision)) => self
+                    .stale
+                    .set(self.stale.get() + u64::from(revision < before)),
                 Ok(Err(_)) | Err(_) => connection = None,
             }
             tokio::time::sleep(READ_PAUSE).await;

@@ -10,9 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::cluster::Cluster;
 use crate::cores::Cores;
-use crate::programs::Programs;
 use crate::progress::Progress;
-use crate::wire::Connection;
 
 /// The shares of a run after which the leader is killed, it is restarted, and a member is replaced.
 const KILL_AT: f64 = 0.25;
@@ -22,7 +20,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Faults<'a> {
-    pub(super) programs: &'a Programs,
     pub(super) cores: Cores,
     pub(super) progress: &'a Progress,
     pub(super) cluster: &'a mut Cluster,
@@ -81,38 +78,23 @@ impl Faults<'_> {
 
     /// Returns the leader's index, and the IDs of all members.
     async fn leader_and_ids(&self) -> Result<(usize, Vec<u64>)> {
-        wait::until("a member leads", STEP_TIMEOUT, async || {
-            let (mut leader, mut ids) = (None, Vec::new());
-            for index in 0..self.cluster.endpoints().len() {
-                let status = self.connect(index).await?.status().await?;
-                let id = status.header.unwrap_or_default().member_id;
-                leader = leader.or((status.leader == id).then_some(index));
-                ids.push(id);
-            }
-            Ok((leader.context("no member leads")?, ids))
-        })
-        .await
-        .map(|(value, _)| value)
+        let find = async || self.cluster.leader_and_ids().await;
+        Ok(wait::until("a member leads", STEP_TIMEOUT, find).await?.0)
     }
 
     /// Repeats the request while the cluster refuses it, as it does while a member catches up.
     async fn change<A: Message + Default>(
-        &self,
+        &mut self,
         through: usize,
         method: &str,
         request: &impl Message,
     ) -> Result<A> {
         wait::until(&format!("{method} succeeds"), STEP_TIMEOUT, async || {
-            let mut connection = self.connect(through).await?;
-            let response = connection.call_method("etcdserverpb.Cluster", method, request);
+            let mut connection = self.cluster.members()[through].connect().await?;
+            let response = connection.call_method("Cluster", method, request);
             timeout(REQUEST_TIMEOUT, response).await?
         })
         .await
         .map(|(value, _)| value)
-    }
-
-    async fn connect(&self, index: usize) -> Result<Connection> {
-        let tls = self.programs.certificates.as_ref();
-        Connection::open(&self.cluster.endpoints()[index], tls.map(|it| &it.client)).await
     }
 }

@@ -73,7 +73,6 @@ impl Setup<'_> {
             self.progress.print("  measuring");
             let sampler = Sampler::start(cluster, generator.id()?).await;
             let mut faults = Faults {
-                programs: self.programs,
                 cores: self.cores,
                 progress: self.progress,
                 cluster,

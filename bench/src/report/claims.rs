@@ -34,7 +34,7 @@ pub(super) const CLAIMS: [(&str, Check); 6] = [
     ("does only the unavoidable work", |trials| {
         let mut figures = Case::PUBLISHED
             .iter()
-            .flat_map(|it| Figure::all(trials, it.0));
+            .flat_map(|it| Figure::all(trials, *it));
         Some(!figures.any(|it| it.beats(Column::Limit)))
     }),
 ];

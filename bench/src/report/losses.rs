@@ -33,7 +33,7 @@ pub(super) fn find<'a>(
 ) -> Vec<Loss<'a>> {
     let figures = Case::PUBLISHED
         .iter()
-        .flat_map(|it| Figure::all(trials, it.0))
+        .flat_map(|it| Figure::all(trials, *it))
         .chain(more.iter().cloned());
     let loss = |figure: Figure| {
         let against = [Column::Etcd, Column::TunedEtcd]

@@ -2,9 +2,8 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::cluster::System;
-use crate::fault_results::PutRateTimeline;
 use crate::nodes::result::tests::sample;
-use crate::readings::{Reading, TrialResult, Unit};
+use crate::readings::{PutRateTimeline, Reading, Unit};
 
 const GENERATED: [&str; 3] = ["benchmarks.md", "faults.md", "../../README.md"];
 
@@ -85,7 +84,7 @@ fn the_pages_show_every_case_and_only_this_run() {
     rewrite(&pages).unwrap();
     let [benchmarks, faults, readme] = read(&pages);
     let both = benchmarks + &faults;
-    for (case, ..) in Case::PUBLISHED {
+    for case in Case::PUBLISHED {
         assert!(both.contains(&format!("of {} |", case.name())), "{case:?}");
     }
     for plot in both.split(['(', ')']).filter(|it| it.ends_with(".svg")) {
@@ -163,25 +162,6 @@ fn runs_by_node_count_reach_tables_losses_and_readme() {
         "{readme}"
     );
     assert!(pages.join(stored::FILE).exists());
-}
-
-#[test]
-fn puts_of_another_workload_or_build_are_omitted() {
-    let changes: [fn(&mut TrialResult); 2] = [
-        |it| it.workload = None,
-        |it| it.commit = Some("later".into()),
-    ];
-    for change in changes {
-        let (root, mut record) = (tempfile::tempdir().unwrap(), made_up());
-        record
-            .trials
-            .iter_mut()
-            .filter(|it| it.id.case == Case::Tls)
-            .for_each(change);
-        let pages = inputs(root.path(), &record);
-        rewrite(&pages).unwrap();
-        assert!(!read(&pages)[0].contains("of tls |"));
-    }
 }
 
 #[test]

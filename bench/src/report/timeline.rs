@@ -6,11 +6,11 @@ use anyhow::anyhow;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
+use crate::case::Column;
 use crate::cluster::System;
-use crate::contender::Contender;
 use crate::fault_case::FaultCase;
-use crate::fault_results::PutRateTimeline;
 use crate::figures::format_with_thousands;
+use crate::readings::PutRateTimeline;
 
 const PLOT_WIDTH: u32 = 760;
 /// Height of one system's timeline.
@@ -25,14 +25,14 @@ const PENALTY_COLOR: RGBColor = RGBColor(0x22, 0x22, 0x22);
 const AXIS_HEADROOM: f64 = 1.25;
 
 type DrawError = DrawingAreaErrorKind<std::io::Error>;
-type Line<'a> = (Contender, &'a PutRateTimeline);
+type Line<'a> = (Column, &'a PutRateTimeline);
 
-/// Writes the plot of a case into `directory`, unless the timelines are empty.
+/// Writes the plot of a case into `directory`, if it has one.
 pub(super) fn write(directory: &Path, case: FaultCase, lines: &[Line<'_>]) -> anyhow::Result<()> {
-    if lines.iter().all(|it| it.1.rates.is_empty()) {
+    let Some(name) = case.plot_file() else {
         return Ok(());
-    }
-    let file = directory.join(case.plot_file());
+    };
+    let file = directory.join(name);
     draw(&file, case, lines).map_err(|error| anyhow!("cannot draw {}: {error}", file.display()))
 }
 
@@ -57,7 +57,7 @@ fn draw(file: &Path, case: FaultCase, outcomes: &[Line<'_>]) -> Result<(), DrawE
 
 fn draw_timeline(
     area: &DrawingArea<SVGBackend, Shift>,
-    (contender, timeline): Line<'_>,
+    (column, timeline): Line<'_>,
     times: std::ops::Range<f64>,
     highest: f64,
 ) -> Result<(), DrawError> {
@@ -76,7 +76,7 @@ fn draw_timeline(
         .x_label_formatter(&|second| format!("{second:.0} s"))
         .y_label_formatter(&|rate| format_with_thousands(rate.round() as u64))
         .draw()?;
-    let color = color_of(contender.system());
+    let color = color_of(column.system());
     let bars = timeline.rates.iter().enumerate().map(|(index, rate)| {
         let left = timeline.from + index as f64 * timeline.width;
         let corners = [(left, 0.0), (left + timeline.width, *rate)];
@@ -106,13 +106,12 @@ fn draw_timeline(
             )
     });
     chart.draw_series(marks)?;
-    let title = match contender {
-        Contender::Raftery => "Raftery",
-        Contender::Etcd => "etcd",
-        Contender::EtcdTuned => "Tuned etcd",
-    };
     let style = ("sans-serif", 14).into_font().color(&color);
-    chart.draw_series([Text::new(title, (times.start, highest * 0.99), style)])?;
+    chart.draw_series([Text::new(
+        column.title(),
+        (times.start, highest * 0.99),
+        style,
+    )])?;
     Ok(())
 }
 

@@ -26,41 +26,6 @@ pub fn resident_bytes(ids: &[u32]) -> Result<u64> {
     Ok(kib * 1024)
 }
 
-/// CPU time of all cores since the machine started, in clock ticks.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct CpuTime {
-    busy: u64,
-    idle: u64,
-}
-
-impl CpuTime {
-    pub fn now() -> Result<Self> {
-        Self::parse(&read("/proc/stat")?).context("/proc/stat has an unexpected format")
-    }
-
-    /// Returns the share of CPU time that was used since `then`, from 0 to 1.
-    pub fn used_since(self, then: Self) -> f64 {
-        let busy = (self.busy - then.busy) as f64;
-        let idle = (self.idle - then.idle) as f64;
-        busy / (busy + idle).max(1.0)
-    }
-
-    /// Parses the `cpu` line: user nice system idle iowait irq softirq steal guest guest_nice.
-    /// Guest times are ignored, because user and nice include them.
-    fn parse(stat: &str) -> Option<Self> {
-        let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
-        let times: Option<Vec<u64>> = line
-            .split_whitespace()
-            .take(8)
-            .map(|time| time.parse().ok())
-            .collect();
-        let times = times.filter(|times| times.len() == 8)?;
-        let idle = times[3] + times[4];
-        let busy = times.iter().sum::<u64>() - idle;
-        Some(Self { busy, idle })
-    }
-}
-
 /// Returns the name of the processor and the number of cores.
 pub fn processor() -> Result<(String, usize)> {
     let text = read("/proc/cpuinfo")?;
@@ -148,15 +113,6 @@ mod tests {
         let status = "Name:\tx\nVmHWM:\t  999 kB\nVmRSS:\t   4242 kB\nThreads:\t3\n";
         assert_eq!(resident_kib(status), Some(4242));
         assert_eq!(resident_kib("Name:\tx\n"), None);
-    }
-
-    #[test]
-    fn waiting_for_the_disk_is_idle_and_stolen_time_is_not() {
-        let then = CpuTime::parse("cpu  0 0 0 0 0 0 0 0 0 0\ncpu0 1\n").unwrap();
-        let now = CpuTime::parse("cpu  10 1 4 60 20 1 2 2 5 0\n").unwrap();
-        assert_eq!(now, CpuTime { busy: 20, idle: 80 });
-        assert!((now.used_since(then) - 0.2).abs() < 1e-9);
-        assert_eq!(CpuTime::parse("cpu  1 2 3\n"), None);
     }
 
     #[test]
