@@ -144,22 +144,19 @@ async fn list_own(own: &Bucket) -> Result<Catalog> {
 
 /// Fails if the cluster's `own` backup continues an earlier restore of the named state.
 async fn ensure_no_leftover(
-    source: &Bucket,
     catalog: &Catalog,
     own: &Bucket,
-    choice: Choice,
+    moment: Moment,
+    (history, revision): (HistoryId, i64),
 ) -> Result<()> {
-    let Ok(named) = catalog.choose(source.owner(), choice.history, choice.moment) else {
-        return Ok(());
-    };
+    // The history may have grown since.
+    let revision = (moment != Moment::Latest).then_some(revision);
     let ours = list_own(own).await?;
     ensure!(
-        !ours.has_gone_on_from(own.owner(), catalog, named, choice.moment),
-        "the cluster was restored to this state of history {} before, and its backup {} has later writes. To restore \
-         those, remove --time, --revision and --history. To discard them, restore the cluster in place afterwards, or \
-         give it another backup URL",
-        named.id,
-        own.url()
+        !ours.has_gone_on_from(own.owner(), catalog, history, revision),
+        "the cluster was restored to this state of history {history} before, and its own backup continues from there. To \
+         restore its latest data, remove --time, --revision and --history. To discard its later writes, restore the \
+         cluster in place afterwards, or give it another backup URL"
     );
     Ok(())
 }
@@ -257,10 +254,16 @@ pub async fn into_cluster(
             (activity.ensure_ended(&catalog, history, Instant::now())).with_context(failed)?;
         }
     }
-    if let Some(own) = own.filter(|_| choice.is_named() && begun.is_none()) {
-        ensure_no_leftover(bucket, &catalog, own, choice).await?;
+    let own = own.filter(|_| choice.is_named() && begun.is_none());
+    if let Some((own, state)) = own.zip(activity.named_state.get()) {
+        ensure_no_leftover(&catalog, own, choice.moment, state).await?;
     }
     let send = async |fetched, restored: Restored| {
+        if let Some(own) = own {
+            let state = (restored.history, restored.revision);
+            activity.named_state.set(Some(state));
+            ensure_no_leftover(&catalog, own, choice.moment, state).await?;
+        }
         let data = outgoing(place, choice, fetched, restored, begun).await?;
         if let Some(begun) = begun {
             // The members may have all records already. Other data must not replace them.

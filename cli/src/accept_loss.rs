@@ -47,6 +47,11 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
     if writes.level != Level::Good {
         bail!("{result} The command `status` shows what the cluster waits for");
     }
+    if !members.is_empty() {
+        say(
+            "Replace the absent members, and do not start them with their data. If they have later writes, their return quarantines the others.",
+        )?;
+    }
     say(&result)
 }
 

@@ -141,31 +141,26 @@ impl Catalog {
         }
     }
 
-    /// Returns true if this backup shows that the owner's cluster was restored to this moment of a history in `source`
-    /// before. A manifest that still names the moment would then discard all that the cluster has written since.
+    /// Returns true if this backup shows that a person has restored the owner's cluster to this `revision` of a history
+    /// in `source`; `None` stands for any. A manifest that still names it would discard all later writes.
     #[must_use]
     pub fn has_gone_on_from(
         &self,
         owner: Option<&Owner>,
         source: &Self,
-        named: &History,
-        moment: Moment,
+        named: HistoryId,
+        revision: Option<i64>,
     ) -> bool {
         let restored_revision = |it: &History| {
+            let is_chosen = it.links.iter().any(|link| link.bond == Bond::Chosen);
             let link = (it.parent())
-                .filter(|link| link.bond == Bond::Successor && link.history == named.id);
+                .filter(|link| is_chosen && link.bond == Bond::Successor && link.history == named);
             let seed = (it.seed().and_then(|seed| source.source_of(seed)))
-                .filter(|it| it.history.id == named.id);
+                .filter(|it| it.is_named && it.history.id == named);
             link.map(|it| it.revision).or(seed.map(|it| it.revision))
         };
-        let revisions = match moment {
-            Moment::Latest => 0..=i64::MAX,
-            Moment::Revision(revision) => revision..=revision,
-            Moment::Time(time) => named.revision_by(time)..=named.revision_after(time),
-        };
         let own = self.directories().filter(|it| it.owner() == owner);
-        own.filter_map(restored_revision)
-            .any(|it| revisions.contains(&it))
+        (own.filter_map(restored_revision)).any(|it| revision.is_none_or(|wanted| wanted == it))
     }
 
     /// Returns the histories that have different data for an earlier moment.

@@ -173,15 +173,6 @@ impl History {
         earlier.map(|(revision, _)| revision).max().unwrap_or(0)
     }
 
-    /// Returns a revision that is at least the newest one of this time.
-    pub(crate) fn revision_after(&self, time: Timestamp) -> i64 {
-        let later = self.data().filter(|(_, it)| it.name.time > time);
-        later
-            .map(|(revision, _)| revision)
-            .min()
-            .unwrap_or(i64::MAX)
-    }
-
     /// Returns the lowest revision of its bases and changes; 0 if there is none.
     #[must_use]
     pub fn lowest_revision(&self) -> i64 {

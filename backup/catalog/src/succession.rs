@@ -288,7 +288,9 @@ impl<'a> Inquiry<'a> {
             cluster.lineage.is_some() && self.same_id().all(|it| it.lineage() != cluster.lineage);
         // Only a person's recovery raises the revision as it begins a lineage. A copy of a recovered cluster is no
         // higher than that cluster's history.
+        // After a fork, nothing shows which side the recovery has continued.
         let is_recovered = is_new_lineage
+            && catalog.candidates(self.owner).len() <= 1
             && (self.same_id().filter(|it| it.may_belong_to(self.owner)))
                 .all(|it| it.may_precede(cluster.revision));
         if let Some(parent) = own.filter(|it| is_new_lineage || it.owner() != self.owner)

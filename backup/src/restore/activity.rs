@@ -3,13 +3,14 @@
 //! Its backup process stores a recovery point in each interval, even if the cluster is idle. Only new names in
 //! successive listings count, so no host's clock has to agree with another.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
 use crate::catalog::{Catalog, History};
-use crate::name::Name;
+use crate::name::{HistoryId, Name};
 
 /// A running process may be this late with an upload, for example because it restarts.
 const DELAY_MAX: Duration = Duration::from_secs(30);
@@ -21,6 +22,8 @@ pub struct Activity {
     /// The first listing, or the last one with a new object.
     changed_at: Option<Instant>,
     has_seen_upload: bool,
+    /// The history and revision that a named restore has found. Only a download shows which revision a time stands for.
+    pub(super) named_state: Cell<Option<(HistoryId, i64)>>,
 }
 
 impl Activity {

@@ -148,9 +148,15 @@ impl Sightings {
             view.revision
         );
         // A member that doesn't respond may still run behind a network partition.
-        let named = view.members.iter().map(|peer| &peer.name).chain([&name]);
+        // The list of a restored member lacks those that joined later.
+        let listed = self.views().flat_map(|it| &it.members);
+        let named = listed.map(|peer| &peer.name).chain([&name]);
         let all = BTreeSet::from_iter(named.filter(|it| !it.is_empty()));
-        let remedy = Remedy::to(goal).run(self.snapshot_command(view)).stop(all);
+        let mut remedy = Remedy::to(goal).run(self.snapshot_command(view));
+        if let Some(majority) = self.confirmed().filter(|it| it.id != view.id) {
+            remedy = remedy.run(self.snapshot_command(majority));
+        }
+        let remedy = remedy.stop(all);
         format!(
             "{} Use these flags only once. With authentication, the snapshot needs the role root. Afterwards, each other \
              member exits at its start, and logs how to rejoin.",

@@ -82,7 +82,8 @@ impl Sightings {
         let text = format!(
             "The volume of {} is a copy, which may lack writes that were acknowledged later. A copy does not vote until \
              {} can be reached. Start them, or repair the network. Only if their data is permanently lost, run {}, which \
-             gives up the writes that only they have. Nothing is lost if the volume was moved while its member was stopped.",
+             gives up the writes that only they have. Restoring a backup may lose less. Nothing is lost if the volume was moved \
+             while its member was stopped.",
             Vec::from_iter(copies.iter().map(|it| own_name(it))).join(" and "),
             awaited.join(" and "),
             self.accept_loss_command()

@@ -250,7 +250,8 @@ async fn a_clones_own_backup_beats_its_source() -> Outcome {
         ("RAFTERY_BACKUP_OWN_URL", own.url.clone()),
         ("RAFTERY_OWN_RAFTERY_BACKUP_KEY_FILE", key),
     ]);
-    source.restore_into(&clone, &[]).await?;
+    let repeated = format!("--revision={revision}");
+    source.restore_into(&clone, &[&repeated]).await?;
     back_up(&own, &clone, 10..13).await?;
     back_up(&source, &original, 20..23).await?;
 
@@ -259,7 +260,6 @@ async fn a_clones_own_backup_beats_its_source() -> Outcome {
         State::of_cluster(&again).await?,
         State::of_cluster(&clone).await?
     );
-    let repeated = format!("--revision={revision}");
     assert_refused(source.restore_into(&named, &[&repeated]).await, &[LEFTOVER]);
     let other = format!("--revision={}", revision + 1);
     assert_eq!(
@@ -271,10 +271,18 @@ async fn a_clones_own_backup_beats_its_source() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leftover_target_does_not_discard_later_writes() -> Outcome {
-    let (original, restored, again) = tokio::try_join!(single(), waiting(), waiting())?;
+    let (original, restored, again, earlier) =
+        tokio::try_join!(single(), waiting(), waiting(), waiting())?;
     let mut backup = Backup::in_directory()?;
     (backup.variables).push(("RAFTERY_BACKUP_OWN_URL", backup.url.clone()));
-    back_up(&backup, &original, 0..3).await?;
+    // One object has the writes before and after this time.
+    let runner = backup.follow(&original, &["--interval=1h"]).await?;
+    let good = put(&original, 0..2).await?;
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    let before = format!("--time={}", jiff::Timestamp::now());
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    put(&original, 2..3).await?;
+    runner.stop().await?;
     let time = format!("--time={}", backup.restore(&[]).await?.0.time);
     back_up(&backup, &original, 3..6).await?;
     let first = backup.restore_into(&restored, &[&time]).await?;
@@ -284,6 +292,10 @@ async fn a_leftover_target_does_not_discard_later_writes() -> Outcome {
     for leftover in [time, revision, format!("--history={}", first.history)] {
         assert_refused(backup.restore_into(&again, &[&leftover]).await, &[LEFTOVER]);
     }
+    assert_eq!(
+        backup.restore_into(&earlier, &[&before]).await?.revision,
+        good
+    );
     backup.restore_into(&again, &[]).await?;
     assert_eq!(
         State::of_cluster(&again).await?,
