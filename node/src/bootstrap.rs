@@ -22,12 +22,10 @@ mod record;
 mod rivals;
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
 
 use raftery_api::BootstrapInfo;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig};
-use raftery_fs::{Fs, RealFs};
+use raftery_fs::RealFs;
 use raftery_replica::note_forced_lineage;
 use raftery_replica::transport::PeerConnector;
 use tracing::warn;
@@ -43,14 +41,7 @@ use self::plan::Plan;
 use self::record::Record;
 pub(crate) use self::rivals::report_rivals;
 use crate::error::RunError;
-use crate::{incarnation, roster};
-
-/// Returns the incarnation of the disk under `data_dir`. Prepares a new disk for founding a cluster.
-pub(crate) fn open_disk<F: Fs>(fs: &F, data_dir: &Path, has_log: bool) -> io::Result<u64> {
-    incarnation::load_or_create(fs, data_dir, has_log, |new| {
-        Record::create(fs, data_dir, new)
-    })
-}
+use crate::roster;
 
 /// Lets a member tell blank peers how its cluster was founded. The token in its flags may have been
 /// changed or dropped since then.

@@ -14,12 +14,12 @@ use raftery_config::{CertificateSource, ConfigError, LogOutput, NodeConfig};
 use raftery_etcd_file::EtcdFile;
 use raftery_fs::RealFs;
 use raftery_login::JwtKeys;
+use raftery_replica::data::foreign_data;
 use raftery_replica::memory::container_limit_bytes;
 use rustix::fs::{Access, access};
 
 use self::peer_urls::Finding;
 use crate::error::EXIT_USAGE;
-use crate::foreign_data;
 use crate::import::open_source;
 
 /// The first argument that selects this command.

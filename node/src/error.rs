@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use raftery_api::ListenError;
 use raftery_migrate::ConvertError;
+use raftery_replica::data::refusal::DataDirError;
 use raftery_replica::error::StartError;
 use raftery_state::StateError;
 use raftery_store::StoreIoError;
@@ -45,28 +46,8 @@ pub(crate) enum RunError {
     /// The cause names the path; see [`raftery_fs::path_error`].
     #[error("cannot use the data directory{}", advice(.0))]
     DataDir(#[source] std::io::Error),
-    #[error(
-        "found etcd's data ({}), but no member/snap/db in --data-dir that this node could import; nothing was \
-         changed. Give the same --data-dir and --wal-dir as to etcd, with permission to read them, or use empty \
-         directories and --import-file{advice}", .file.display()
-    )]
-    EtcdData { file: PathBuf, advice: String },
-    #[error(
-        "etcd's data has appeared in {}/member since this member last started, but the member has data of its own; \
-         nothing was changed. {advice}", .dir.display()
-    )]
-    RestoredBesideData { dir: PathBuf, advice: String },
-    #[error(
-        "{}/member was deleted or replaced, but this member still has all its data; nothing was changed. Unlike etcd, \
-         Raftery keeps its data outside that directory, so deleting it empties nothing, and a copy of it restores \
-         nothing. {advice}", .dir.display()
-    )]
-    MarkerLost { dir: PathBuf, advice: String },
-    #[error(
-        "{} contains salvaged data that this start would not import, so the cluster would be empty. {advice}",
-        .file.display()
-    )]
-    SalvagedData { file: PathBuf, advice: String },
+    #[error(transparent)]
+    Refused(DataDirError),
     #[error(transparent)]
     Import(#[from] ImportStartError),
     #[error("cannot convert the data of the release e2a9e84")]
@@ -108,10 +89,7 @@ impl RunError {
             Self::Tls(_)
             | Self::Jwt(_)
             | Self::FirstStart(_)
-            | Self::EtcdData { .. }
-            | Self::RestoredBesideData { .. }
-            | Self::MarkerLost { .. }
-            | Self::SalvagedData { .. }
+            | Self::Refused(_)
             | Self::Import(_) => EXIT_USAGE,
             Self::Removed | Self::LineageEnded => 10,
             Self::Start(error) => start_exit_code(error),
@@ -171,6 +149,16 @@ impl From<ConvertError> for RunError {
         match error {
             ConvertError::Io(error) => Self::DataDir(error),
             other => Self::Convert(other),
+        }
+    }
+}
+
+impl From<DataDirError> for RunError {
+    fn from(error: DataDirError) -> Self {
+        match error {
+            DataDirError::Io(error) => Self::DataDir(error),
+            DataDirError::Start(error) => Self::Start(error),
+            refusal => Self::Refused(refusal),
         }
     }
 }

@@ -1,12 +1,14 @@
 //! What only a node without data checks. Such faults don't stop a member: its cluster may need it.
 
 use raftery_config::{ClusterStart, ClusterState, ConfigError, NodeConfig};
+use raftery_replica::data::arrival::Arrival;
+use raftery_replica::data::foreign_data::has_source;
 use tracing::warn;
 
 use crate::bootstrap::Beginning;
 use crate::discovery::{discover, peer_server_name};
 use crate::error::RunError;
-use crate::import::{Arrival, Source, adopt_members, has_source, open_source};
+use crate::import::{Source, adopt_members, open_source};
 
 /// How a node without data takes part in a new cluster.
 #[derive(Debug)]

@@ -7,8 +7,6 @@
 //! afterwards    etcd's directory is set aside, so that etcd can't serve its old data
 //! ```
 
-mod arrival;
-mod retire;
 mod shortage;
 mod source;
 
@@ -16,19 +14,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raftery_api::{import_source, import_step};
-use raftery_import::{Prepared, SendError, Sender, send_within};
+use raftery_import::{Prepared, SendError, Sender, send};
 use raftery_proto::Failure;
 use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{Progress, StepRequest};
+use raftery_replica::data::arrival::Arrival;
+use raftery_replica::data::retire;
 use raftery_replica::handle::Handle;
 use raftery_replica::memory::container_limit_bytes;
 use tokio::time::sleep;
 use tonic::Status;
 use tracing::{debug, error, info, warn};
 
-pub(crate) use self::arrival::Arrival;
 use self::shortage::MemoryShortage;
-pub(crate) use self::source::{ImportStartError, Source, adopt_members, has_source, open_source};
+pub(crate) use self::source::{ImportStartError, Source, adopt_members, open_source};
 
 const CHECK_PERIOD: Duration = Duration::from_millis(50);
 /// A follower imports if the leader has made no progress for so long.
@@ -37,16 +36,18 @@ const REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// Takes part in an import until the cluster is open. `source` is given at the first start.
 pub(crate) async fn run(handle: Handle, source: Option<Source>) {
-    while !handle.is_open() && !handle.is_importing() {
+    while !handle.is_open() && !handle.imports().is_importing() {
         sleep(CHECK_PERIOD).await;
     }
     // After a restart, the member may be applying the steps of an import that has long been finished.
-    while source.is_none() && handle.is_importing() && handle.linearizable_barrier().await.is_err()
+    while source.is_none()
+        && handle.imports().is_importing()
+        && handle.linearizable_barrier().await.is_err()
     {
         sleep(CHECK_PERIOD).await;
     }
     let asked = &handle.config().import;
-    if handle.is_importing() {
+    if handle.imports().is_importing() {
         if asked.is_awaited {
             info!("waiting for an import; run `raftery import FILE`");
         }
@@ -61,12 +62,12 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
              imports, so nothing was imported at this start"
         );
     }
-    if handle.import_progress().await.is_some() {
+    if handle.imports().import_progress().await.is_some() {
         let config = handle.config().clone();
         // An error means that the runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || {
             retire::set_etcd_aside(&config);
-            crate::salvaged::retire(&config);
+            raftery_replica::data::salvaged::retire(&config);
         })
         .await;
     }
@@ -76,7 +77,7 @@ pub(crate) async fn run(handle: Handle, source: Option<Source>) {
 async fn reopen(handle: &Handle) -> Option<Prepared> {
     let (config, begun) = (
         handle.config().clone(),
-        handle.import_progress().await?.source,
+        handle.imports().import_progress().await?.source,
     );
     let open = move || {
         let source = open_source(&config, begun)?;
@@ -104,6 +105,7 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
     let (mut report, mut has_staged) = (reporter(), false);
     let mut shortage: Option<MemoryShortage<'_>> = None;
     while let Some(now) = handle
+        .imports()
         .import_progress()
         .await
         .filter(|now| !now.is_finished)
@@ -112,7 +114,8 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
         if has_progressed {
             progressed_at = Instant::now();
         }
-        progressed_at = progressed_at.max(handle.stage_asked_at().unwrap_or(progressed_at));
+        progressed_at =
+            progressed_at.max(handle.imports().stage_asked_at().unwrap_or(progressed_at));
         let is_own_turn = handle.is_running_leader() || progressed_at.elapsed() > LEADER_PATIENCE;
         let is_other = |own: &mut Arc<Prepared>| {
             now.source
@@ -132,7 +135,7 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                 let call = |request| import_step(handle.clone(), request);
                 let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
                 let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
-                match send_within(own, limit_bytes, call, on_progress).await {
+                match send(own, limit_bytes, call, on_progress).await {
                     Ok(end) => info!(revision = end.revision, "the import is finished"),
                     Err(SendError::Stalled(status)) => {
                         warn!(
@@ -150,7 +153,12 @@ async fn take_part(handle: &Handle, mut prepared: Option<Arc<Prepared>>) {
                             prepared = None;
                         }
                         // The steps that were just sent are no news.
-                        done_bytes = handle.import_progress().await.unwrap_or(now).done_bytes;
+                        done_bytes = handle
+                            .imports()
+                            .import_progress()
+                            .await
+                            .unwrap_or(now)
+                            .done_bytes;
                     }
                 }
             }
@@ -179,17 +187,17 @@ async fn stage_alone(handle: &Handle, own: &Arc<Prepared>, report: &mut impl FnM
             let Some(Step::Stage(stage)) = request.step else {
                 return Err(Status::invalid_argument("only a stage can be local"));
             };
-            handle.stage_alone(stage).await
+            handle.imports().stage_alone(stage).await
         }
     };
     let on_progress = |now: &Progress| report(now.done_bytes, now.total_bytes);
     let limit_bytes = container_limit_bytes().unwrap_or(u64::MAX);
-    handle.set_stages_alone(true);
+    handle.imports().set_stages_alone(true);
     let mut sender = Sender::new(Arc::clone(own), call, on_progress).within(limit_bytes);
     if let Err(error) = sender.stage().await {
         debug!(error = %SendError::from(error), "cannot stage this member's own source");
     }
-    handle.set_stages_alone(false);
+    handle.imports().set_stages_alone(false);
 }
 
 /// Returns a function that logs the progress now and then, once the import has begun.

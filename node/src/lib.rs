@@ -11,26 +11,17 @@ mod conversion;
 mod discovery;
 mod error;
 mod first_start;
-mod foreign_data;
 mod import;
-mod incarnation;
-mod kept_overrides;
-mod listing;
 mod log;
-mod marker;
 mod open_files;
 mod rejoin;
-mod reset;
 mod restored;
 mod roster;
 mod run;
 mod salvage;
-mod salvaged;
 mod same_program;
-mod set_aside;
 mod signals;
 mod stale_flags;
-mod stored;
 mod systemd;
 
 use std::io::{self, Write};
@@ -39,11 +30,13 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use raftery_config::{Invocation, NodeConfig};
+use raftery_replica::data::kept_overrides;
+use raftery_replica::data::reset;
+use raftery_replica::data::reset::ResetOrder;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::runtime::Builder;
 
 use crate::error::{EXIT_USAGE, RunError};
-use crate::reset::ResetOrder;
 use crate::run::AfterStop;
 use crate::same_program::same_program;
 
@@ -153,7 +146,7 @@ fn run(config: NodeConfig, reset: Option<&ResetOrder>) -> anyhow::Result<ExitCod
         let stop = signals::listen()?;
         anyhow::Ok(match reset::run(&config, reset) {
             Ok(()) => run::run(config, stop).await,
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         })
     })?;
     // Tasks that are still blocked must not delay the exit.

@@ -10,15 +10,15 @@ use raftery_config::{
 };
 use raftery_fs::RealFs;
 use raftery_proto::peer::KnownMember;
+use raftery_replica::data::arrival::Arrival;
+use raftery_replica::data::listing::unused_path;
+use raftery_replica::data::set_aside;
+use raftery_replica::data::stored::Stored;
 use raftery_replica::error::StartError;
 use raftery_replica::transport::PeerConnector;
 
 use crate::error::RunError;
-use crate::import::Arrival;
-use crate::listing::unused_path;
 use crate::roster::{self, Roster, url_list};
-use crate::set_aside;
-use crate::stored::Stored;
 
 /// Gives the members that a remedy has just started the time to elect a leader.
 const PATIENCE: &str = "--dial-timeout=30s --command-timeout=30s";

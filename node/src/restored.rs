@@ -6,13 +6,17 @@
 use raftery_config::{ClusterStart, NodeConfig, Remedy};
 use raftery_etcd_file::EtcdMembers;
 use raftery_fs::RealFs;
+use raftery_replica::data::arrival::Arrival;
+use raftery_replica::data::foreign_data;
+use raftery_replica::data::foreign_data::has_source;
+use raftery_replica::data::marker;
+use raftery_replica::data::refusal::DataDirError;
+use raftery_replica::data::set_aside;
+use raftery_replica::data::stored::Stored;
 use tracing::warn;
 
 use crate::error::RunError;
 use crate::first_start::{self, FirstStart};
-use crate::import::{Arrival, has_source};
-use crate::stored::Stored;
-use crate::{foreign_data, marker, set_aside};
 
 const UNREADABLE: &str = "This user cannot read it";
 
@@ -84,5 +88,5 @@ fn refusal(config: &NodeConfig, why: &str, revision: Option<i64>) -> RunError {
         advice = format!("{advice} {restore}");
     }
     let dir = dir.clone();
-    RunError::RestoredBesideData { dir, advice }
+    DataDirError::RestoredBesideData { dir, advice }.into()
 }

@@ -27,7 +27,7 @@ pub(crate) struct Roster {
 impl Roster {
     /// Returns the members that this node has applied.
     pub(crate) fn of(handle: &Handle) -> Self {
-        let Ok(overview) = handle.local_overview() else {
+        let Ok(overview) = handle.view().local_overview() else {
             return Self::default();
         };
         let header = handle.header();

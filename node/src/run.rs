@@ -7,6 +7,11 @@ use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter, SocketFile};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{RealFs, path_error};
 use raftery_login::JwtKeys;
+use raftery_replica::data::arrival::Arrival;
+use raftery_replica::data::foreign_data;
+use raftery_replica::data::kept_overrides;
+use raftery_replica::data::marker;
+use raftery_replica::data::set_aside;
 use raftery_replica::error::StartError;
 use raftery_replica::handle::{ComparedData, Handle};
 use raftery_replica::identity::{AssignError, Assignment};
@@ -26,8 +31,7 @@ use crate::error::RunError;
 use crate::first_start::FirstStart;
 use crate::roster::Roster;
 use crate::{
-    bootstrap, conversion, first_start, foreign_data, import, kept_overrides, marker, open_files,
-    rejoin, restored, set_aside, stale_flags, systemd,
+    bootstrap, conversion, first_start, import, open_files, rejoin, restored, stale_flags, systemd,
 };
 
 /// Identities that the operator assigns through the admin service, each with a channel for the answer.
@@ -85,8 +89,12 @@ async fn run_node(
     };
     // Peers that found a cluster with this node must pass its check of their certificates.
     config.start = first.config.start.clone();
-    let incarnation = bootstrap::open_disk(&RealFs, &config.data_dir, log.is_some())
-        .map_err(RunError::DataDir)?;
+    let incarnation = raftery_replica::data::incarnation::load_or_create(
+        &RealFs,
+        &config.data_dir,
+        log.is_some(),
+    )
+    .map_err(RunError::DataDir)?;
     let start_number = kept_overrides::begin_start(&config.data_dir);
     // Nobody follows etcd's runbooks on the operator's volumes.
     if config.start != ClusterStart::Managed {
@@ -118,7 +126,7 @@ async fn run_node(
         Some(data) => match data.moved(&config) {
             Some(moved) => {
                 report_move(&config, &moved);
-                handle.set_moved(moved);
+                handle.membership().set_moved(moved);
                 _locked_copy = Some(data);
                 None
             }
@@ -138,14 +146,15 @@ async fn run_node(
     let served = (&mut client_port, &mut other_ports);
     serve(&config, &info, &handle, &tls, jwt, served)?;
     kept_overrides::finish_start(&config, start_number);
+    let membership = handle.membership();
     let stop = async {
         tokio::select! {
             () = shutdown.cancelled() => {}
-            () = handle.recovery_recorded() => {}
+            () = membership.recovery_recorded() => {}
         }
     };
     tokio::pin!(stop);
-    let started = match (resumed, handle.moved()) {
+    let started = match (resumed, membership.moved()) {
         (Some(started), _) => Some(started),
         (None, Some(moved)) => tokio::select! {
             () = answer_assignments(moved.identity, &mut assignments_in) => None,
@@ -161,7 +170,7 @@ async fn run_node(
     let result = match started {
         Some((running, mut tasks)) => {
             let is_source = first.source.as_ref().is_some_and(|it| it.is_in_data_dir);
-            import::Arrival::note(&config.data_dir, is_source);
+            Arrival::note(&config.data_dir, is_source);
             if !handle.is_managed() {
                 let notices = stale_flags::watch(handle.clone(), peers.clone());
                 tasks.others.push(tokio::spawn(notices));
@@ -175,7 +184,7 @@ async fn run_node(
             let finish_requests = async {
                 stop.await;
                 info!("shutting down: transferring leadership and finishing requests");
-                handle.hand_over_leadership().await;
+                handle.membership().hand_over_leadership().await;
                 client_port.stop().await;
             };
             supervise(&running, tasks, assignments_in, finish_requests).await
@@ -270,7 +279,7 @@ fn serve(
         connections_max,
         keeps_connections: true,
     };
-    let peer_urls = match handle.moved() {
+    let peer_urls = match handle.membership().moved() {
         Some(_) => &[][..],
         None => &config.listen_peer_urls,
     };
@@ -306,7 +315,7 @@ fn start_member(
     peers: &PeerConnector,
     handle: &Handle,
 ) -> Result<(Arc<RunningMember>, MemberTasks), RunError> {
-    let (running, mut tasks) = start::start_within(
+    let (running, mut tasks) = start::start(
         config,
         data,
         handle.metrics(),
@@ -315,13 +324,15 @@ fn start_member(
     )?;
     // This can't fail: a process starts its member only once.
     let _ = handle.running_cell().set(Arc::clone(&running));
-    handle.recall_last_recovery();
+    handle.membership().recall_last_recovery();
     tasks
         .others
         .push(tokio::spawn(raftery_api::monitor_memory(handle.clone())));
     let report_load = handle.clone().report_client_load();
     tasks.others.push(tokio::spawn(report_load));
-    (tasks.others).push(tokio::spawn(handle.clone().report_stale_peer_urls()));
+    let own = handle.clone();
+    let report_urls = async move { own.membership().report_stale_peer_urls().await };
+    tasks.others.push(tokio::spawn(report_urls));
     (tasks.others).push(tokio::spawn(handle.clone().respond_to_damage()));
     (tasks.others).push(tokio::spawn(handle.clone().ask_for_log_reports()));
     (tasks.others).push(tokio::spawn(handle.clone().follow_volume_status()));

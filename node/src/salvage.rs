@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use raftery_replica::salvage::{Salvaged, salvage_and_check_log};
+use raftery_replica::salvage::{Salvaged, salvage};
 
 /// The first argument that selects this command.
 pub(crate) const COMMAND: &str = "salvage";
@@ -35,7 +35,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
     // The reader may close the pipe early. The snapshot is complete by then.
     let print = |(salvaged, lost)| drop(io::stdout().write_all(report(&salvaged, lost).as_bytes()));
-    match salvage_and_check_log(&it.data_dir, it.wal_dir.as_deref(), &it.output).map(print) {
+    match salvage(&it.data_dir, it.wal_dir.as_deref(), &it.output).map(print) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("raftery-node: {error}");

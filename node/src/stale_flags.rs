@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use raftery_config::{BUMP_FLAG, ClusterStart, NodeConfig, Remedy, shell_path};
 use raftery_raft::Membership;
 use raftery_replica::FORCED_LINEAGE_FILE;
+use raftery_replica::data::set_aside;
 use raftery_replica::handle::Handle;
 use raftery_replica::transport::PeerConnector;
 use tokio::time::sleep;
 
 use crate::roster::Roster;
-use crate::set_aside;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// After so many election timeouts without a leader, the quorum may be lost.
@@ -48,16 +48,16 @@ async fn watch_initial_cluster(handle: &Handle) {
             continue;
         }
         // The flags may date from the cluster whose data was imported.
-        if handle.import_progress().await.is_some() {
+        if handle.imports().import_progress().await.is_some() {
             break;
         }
         let status = handle.current_status().await;
         if status.is_some_and(|it| lists_strangers(listed, &it.membership)) {
             let text = describe_strangers(handle.config(), listed, &Roster::of(handle));
-            handle.raise_notice(STRANGERS, text);
+            handle.view().raise_notice(STRANGERS, text);
         }
     }
-    handle.withdraw_notice(STRANGERS);
+    handle.view().withdraw_notice(STRANGERS);
 }
 
 /// Names and URLs change, and those of removed members are not kept. So only the number of members is proof.
@@ -88,7 +88,7 @@ async fn watch_forced_quorum(handle: &Handle, connector: &PeerConnector) {
         sleep(CHECK_PERIOD).await;
         if handle.has_leader() {
             had_leader_at = Instant::now();
-            handle.withdraw_notice(ALREADY_FORCED);
+            handle.view().withdraw_notice(ALREADY_FORCED);
         }
         let (waited, mut roster) = (had_leader_at.elapsed(), Roster::of(handle));
         if waited <= patience || roster.others().is_empty() {
@@ -98,7 +98,7 @@ async fn watch_forced_quorum(handle: &Handle, connector: &PeerConnector) {
         let is_stuck = !roster.has_running_quorum() || waited > patience + ELECTION_PATIENCE;
         if is_stuck && !handle.has_leader() {
             let text = describe_forcing_again(config, &roster, handle.header().revision);
-            handle.raise_notice(ALREADY_FORCED, text);
+            handle.view().raise_notice(ALREADY_FORCED, text);
         }
     }
 }

@@ -73,7 +73,11 @@ impl AdminService {
         expected: u64,
     ) -> Result<Response<pb::ChangeResponse>, Status> {
         let expected = Some(expected).filter(|index| *index != 0);
-        let changed = self.handle.change_membership_here(change, expected).await;
+        let changed = self
+            .handle
+            .membership()
+            .change_membership_here(change, expected)
+            .await;
         let config_index = self.record(method, subject, changed)?;
         Ok(Response::new(pb::ChangeResponse { config_index }))
     }
@@ -208,6 +212,7 @@ impl Admin for AdminService {
         } = request.into_inner();
         let recorded = self
             .handle
+            .membership()
             .recover(MemberId(member_id), lineage, bump_revision)
             .await;
         recorded.map_err(|error| recover_error_status(&error))?;
@@ -220,7 +225,10 @@ impl Admin for AdminService {
         request: Request<pb::EndLineageRequest>,
     ) -> Result<Response<pb::EndLineageResponse>, Status> {
         let pb::EndLineageRequest { member_id, lineage } = request.into_inner();
-        let ended = self.handle.end_lineage(MemberId(member_id), lineage);
+        let ended = self
+            .handle
+            .membership()
+            .end_lineage(MemberId(member_id), lineage);
         ended.map_err(|error| recover_error_status(&error))?;
         Ok(Response::new(pb::EndLineageResponse {}))
     }
@@ -349,8 +357,8 @@ impl Admin for AdminService {
             raft.id
         } else {
             let leader = match is_automatic {
-                true => self.handle.pass_leadership(to).await,
-                false => self.handle.transfer_leader(to).await,
+                true => self.handle.membership().pass_leadership(to).await,
+                false => self.handle.membership().transfer_leader(to).await,
             };
             let target = leader.as_ref().ok().copied().or(to);
             let subject = target.map_or_else(String::new, |id| format!("member {:x}", id.0));
@@ -395,8 +403,9 @@ impl Admin for AdminService {
         _request: Request<pb::AwaitImportRequest>,
     ) -> Result<Response<pb::AwaitImportResponse>, Status> {
         self.leader_status()?;
-        if !self.handle.is_importing() && !self.handle.is_open() {
+        if !self.handle.imports().is_importing() && !self.handle.is_open() {
             self.handle
+                .imports()
                 .await_import()
                 .await
                 .map_err(admin_error_status)?;
@@ -445,7 +454,7 @@ impl Admin for AdminService {
             Err(_) => LEDGER_ROWS_MAX,
         };
         let rows = async |from_index, limit| {
-            let rows = self.handle.ledger_rows(from_index, limit).await;
+            let rows = self.handle.view().ledger_rows(from_index, limit).await;
             rows.map_err(|error| Status::internal(error.to_string()))
         };
         let mut ledger = rows(request.from_index, limit).await?;

@@ -237,7 +237,7 @@ impl Entrance {
     ) -> Result<Call, Status> {
         let must_wait = Admission::of(self.handle(), terms.method).is_some()
             || (bootstrap::is_under_way(self.handle()) && terms.method.waits_for_move())
-            || self.handle().holds_clients()
+            || self.handle().imports().holds_clients()
             || awaits_leader(self.handle(), request.headers());
         if !must_wait && let Some(login) = login {
             return self.route(request, terms, login);
@@ -266,8 +266,8 @@ impl Entrance {
         if terms.method.waits_for_move() {
             bootstrap::ended(self.handle()).await;
         }
-        if self.handle().holds_clients() && terms.method.waits_for_move() {
-            self.handle().hold_ended().await?;
+        if self.handle().imports().holds_clients() && terms.method.waits_for_move() {
+            self.handle().imports().hold_ended().await?;
         }
         if let Some(admission) = Admission::of(self.handle(), terms.method) {
             let admitted = admission.wait(self.handle()).await;
@@ -390,7 +390,7 @@ impl ClientPort {
     /// Refuses requests with an invalid `client-api-version`, those of clients that have asked not to wait
     /// for a leader while there is none, and all of them if the data has moved.
     fn check_metadata(&self, request: &Request<Body>) -> Result<(), RequestError> {
-        if self.handle.moved().is_some() {
+        if self.handle.membership().moved().is_some() {
             return Err(RequestError::Moved);
         }
         let client_version = request.headers().get(GO_CLIENT_VERSION);

@@ -298,13 +298,14 @@ async fn ledger(
         ),
     };
     match handle
+        .view()
         .ledger_page(part, limit.min(LEDGER_BATCHES_MAX))
         .await
     {
         Ok(Some(page)) => {
             let page = LedgerResponse {
                 page,
-                former_members: handle.former_members(),
+                former_members: handle.view().former_members(),
             };
             let (head, body) = Json(page).into_response().into_parts();
             match axum::body::to_bytes(body, usize::MAX).await {

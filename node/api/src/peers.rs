@@ -59,9 +59,7 @@ impl PeerService {
             self.bootstrap.on_other_cluster();
         }
         let streams = &running.peer_streams;
-        let notices = streams
-            .accept_on(lane, hello, remote, frames, arrival)
-            .await?;
+        let notices = streams.accept(lane, hello, remote, frames, arrival).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(notices))))
     }
 
@@ -150,7 +148,7 @@ impl peer_server::Peer for PeerService {
             Some(Forwarded::ConfChange(change)) => {
                 let change = membership_codec::decode_change(change)
                     .map_err(|e| Status::invalid_argument(e.to_string()))?;
-                let changed = self.handle.change_membership_for(change).await;
+                let changed = self.handle.membership().change_membership_for(change).await;
                 LogIndex(changed.map_err(|e| to_status(&e))?)
             }
             None => {
@@ -229,7 +227,7 @@ impl peer_server::Peer for PeerService {
         let gate = &self.running()?.peer_streams.gate;
         gate.check_any_member(remote.as_ref())?;
         gate.check_cluster(request.cluster_id, request.lineage)?;
-        let overview = self.handle.overview_for_peer().await?.into();
+        let overview = self.handle.view().overview_for_peer().await?.into();
         Ok(Response::new(proto::GetOverviewResponse { overview }))
     }
 
@@ -277,7 +275,9 @@ impl peer_server::Peer for PeerService {
             .and_then(|()| gate.check_receiver(request.to))
             .map_err(|status| Status::unavailable(status.message()))?;
         let step = (request.step).ok_or_else(|| Status::invalid_argument("the step is missing"))?;
-        Ok(Response::new(self.handle.stage_for_peer(step).await?))
+        Ok(Response::new(
+            self.handle.imports().stage_for_peer(step).await?,
+        ))
     }
 
     async fn hash_keys(

@@ -53,7 +53,7 @@ impl Users {
             ..NodeConfig::default()
         };
         let member = TestMember::with_config(config).await;
-        while member.handle.cluster_version() < ClusterVersion::USERS {
+        while member.handle.view().cluster_version() < ClusterVersion::USERS {
             sleep(Duration::from_millis(5)).await;
         }
         let nobody = Caller::anonymous(&member);
@@ -109,7 +109,7 @@ impl Users {
         leases.sort_unstable();
         let Overview {
             members, alarms, ..
-        } = handle.overview().await.unwrap();
+        } = handle.view().overview().await.unwrap();
         let urls = members.values().map(|member| &member.peer_urls);
         let (urls, alarms) = (urls.collect::<Vec<_>>(), alarms.active());
         format!(

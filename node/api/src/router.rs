@@ -116,7 +116,8 @@ impl Services for ServiceRouter {
 
     /// A client that has followed the switch of a move would otherwise never return to etcd.
     fn sends_away(&self, path: &str) -> bool {
-        self.client_handle().is_some_and(Handle::is_move_taken_back)
+        self.client_handle()
+            .is_some_and(|it| it.imports().is_move_taken_back())
             && Method::find(path).is_some_and(Method::waits_for_move)
     }
 

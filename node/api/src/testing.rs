@@ -104,8 +104,10 @@ impl TestMember {
         let log = start::open_wal(&config).unwrap().unwrap();
         let data = start::OpenedData::open(&config, log).unwrap();
         let peers = PeerConnector::new(&config, None);
-        let (running, tasks) = start::start(&config, data, &metrics, &peers).unwrap();
         let handle = Handle::new(config, 1, metrics, mpsc::channel(1).0);
+        let (config, memory) = (handle.config(), handle.client_memory());
+        let (running, tasks) =
+            start::start(config, data, handle.metrics(), &peers, memory).unwrap();
         handle.running_cell().set(running).unwrap();
         Self {
             gateway: client_service_router(handle.clone(), NodeTls::default(), None),

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// ID of a member of the Raft configuration. Printed as 16 hexadecimal digits, in JSON as well,
@@ -111,7 +110,7 @@ pub struct Link {
 }
 
 /// Events of one member in one window, as seen by its leader.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Events {
     /// Number of times that the member's process started.
     pub restarts: u32,
@@ -126,24 +125,6 @@ pub struct Events {
     pub has_caught_up: bool,
     /// The member became leader because the previous leader handed over to it.
     pub has_taken_over: bool,
-}
-
-impl Serialize for Events {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let is_text = serializer.is_human_readable();
-        let mut fields = serializer.serialize_struct("Events", 6 + usize::from(is_text))?;
-        fields.serialize_field("restarts", &self.restarts)?;
-        fields.serialize_field("snapshots", &self.snapshots)?;
-        fields.serialize_field("campaigns", &self.campaigns)?;
-        fields.serialize_field("disk_fills", &self.disk_fills)?;
-        fields.serialize_field("has_caught_up", &self.has_caught_up)?;
-        fields.serialize_field("has_taken_over", &self.has_taken_over)?;
-        if is_text {
-            // Programs for the release e2a9e84 know this name.
-            fields.serialize_field("fillings", &self.disk_fills)?;
-        }
-        fields.end()
-    }
 }
 
 /// All measurements of one member in one window, both by its leader and by itself.

@@ -359,35 +359,12 @@ impl NodeConfig {
         }
         config.cluster_version_max = options.test_cluster_version_max;
         config.playground_file = options.test_playground_file;
-        if options.admin_token_file.is_some() {
-            config.confine_admin_urls();
-        }
         config.share_ports();
         config.cap_request_bytes();
         config.warn_of_months();
         config.warn_of_useless_origins();
         config.validate()?;
         Ok(config)
-    }
-
-    /// A token once protected the admin service without TLS. Ignoring it must not open the service to all.
-    fn confine_admin_urls(&mut self) {
-        self.warnings.push(
-            "--admin-token-file is ignored, and admin URLs without TLS listen on loopback only; use an \
-             https URL with --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
-                .to_owned(),
-        );
-        let mut confined = Vec::new();
-        for url in std::mem::take(&mut self.listen_admin_urls) {
-            let url = match url.tcp_address() {
-                Some(address) if url.is_open_to_network() => ListenUrl::localhost(address.port()),
-                _ => url,
-            };
-            if !confined.contains(&url) {
-                confined.push(url);
-            }
-        }
-        self.listen_admin_urls = confined;
     }
 
     fn share_ports(&mut self) {

@@ -214,9 +214,6 @@ options! {
         /// CA certificates for verifying the operator, whose certificate must have the common name
         /// "raftery:operator".
         admin_trusted_ca_file: PathBuf = "FILE",
-        /// Deprecated: no token is checked. With this flag, an admin URL without TLS accepts only local
-        /// connections.
-        admin_token_file: PathBuf = "FILE",
         /// Validity period of self-signed certificates [default: 1].
         self_signed_cert_validity: u32 = "YEARS",
         /// Minimum TLS version: TLS1.2 or TLS1.3 [default: TLS1.2].

@@ -9,20 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::VERSION;
 use crate::durations::{TextOrNumber, TimeSpan};
 
-/// Each release that has raised the cluster version, with the highest one that it supports.
-const RELEASES: [(&str, u32); 9] = [
-    ("0.1.0", 1),
-    ("0.2.0", 2),
-    ("0.5.0", 3),
-    ("0.6.0", 4),
-    ("0.7.0", 5),
-    ("0.9.0", 6),
-    ("0.10.0", 7),
-    ("0.11.0", 10),
-    ("0.13.0", 11),
-];
+/// Each supported release that has raised the cluster version, with the highest one that it supports.
+const RELEASES: [(&str, u32); 2] = [("0.11.0", 10), ("0.13.0", 11)];
 
-/// Returns the oldest release that supports a cluster version.
+/// Returns the oldest release that can be a member of a cluster with this version.
 #[must_use]
 pub fn oldest_release(cluster_version: u32) -> &'static str {
     let mut fitting = RELEASES.iter().filter(|(_, max)| *max >= cluster_version);
@@ -97,10 +87,8 @@ mod tests {
 
     #[test]
     fn each_cluster_version_has_its_oldest_release() {
-        let releases = [1, 2, 3, 7, 8, 10, 11, 12].map(oldest_release);
-        let expected = [
-            "0.1.0", "0.2.0", "0.5.0", "0.10.0", "0.11.0", "0.11.0", "0.13.0", VERSION,
-        ];
+        let releases = [1, 7, 10, 11, 12].map(oldest_release);
+        let expected = ["0.11.0", "0.11.0", "0.11.0", "0.13.0", VERSION];
         assert_eq!(releases, expected);
     }
 

@@ -23,7 +23,7 @@ use raftery_ledger::LedgerBatch;
 use raftery_raft::{
     Instant, MemberId, PeerMessage, PersistBatch, PersistSeq, ProposeError, Raft, Status, Timers,
 };
-use raftery_state::{ClusterVersion, Settings};
+use raftery_state::Settings;
 
 use self::hand_over::HandOver;
 use self::judging::{MemberJudge, behaviour_id};
@@ -225,10 +225,8 @@ impl BehaviourTracker {
         batch: LedgerBatch,
         settings: &Settings,
     ) -> Result<Option<VerdictNotice>, ProposeError> {
-        let may_wait = settings.cluster_version >= ClusterVersion::IDLES
-            && self.is_calm()
-            && batch.scoring.is_none()
-            && raft.last_index() == raft.commit();
+        let may_wait =
+            self.is_calm() && batch.scoring.is_none() && raft.last_index() == raft.commit();
         let (verdicts, scoring) = (batch.verdicts.clone(), settings.scoring);
         let held = self.judging.held_windows();
         let held = held.ok_or(ProposeError::NotLeader { leader: None })?;

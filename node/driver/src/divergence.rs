@@ -186,11 +186,6 @@ impl Marks {
         *self = Self::new(last, self.received.take().as_deref());
     }
 
-    /// Returns true if the term of the last entry has a mark.
-    pub(crate) fn is_last_term_marked(&self) -> bool {
-        (self.marks.last()).is_some_and(|mark| mark.at().term == self.scanned.term)
-    }
-
     /// Returns the stamp for the last committed entry.
     pub(crate) fn committed(&self) -> Stamp {
         self.stamp_at(self.commit)

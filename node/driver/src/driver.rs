@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use raftery_behaviour::{Felt, MaxTimers};
 use raftery_raft::{Instant, LogId, MemberId, Raft, dispatch};
-use raftery_state::{ClusterVersion, CommandStreams, LeaseClock, LogRetention, Settings};
+use raftery_state::{CommandStreams, LeaseClock, LogRetention, Settings};
 
 use self::disk_space::DiskSpace;
 use self::history::Trust;
@@ -73,8 +73,6 @@ pub struct DriverParts {
 pub struct Facts {
     /// Milliseconds since 1970. They are only recorded for people.
     pub wall_clock_ms: u64,
-    /// The cluster version in the applied state.
-    pub cluster_version: ClusterVersion,
     /// The earliest deadline of a lease in the applied state.
     pub first_lease_deadline_ms: Option<u64>,
     /// Whether a snapshot is arriving.
@@ -135,12 +133,14 @@ impl<C: Clients> Driver<C> {
     #[must_use]
     pub fn new(now: Instant, config: DriverConfig, parts: DriverParts) -> Self {
         let DriverParts {
-            raft,
+            mut raft,
             retention,
             applied,
             lease_clock_ms,
             first_renewal,
         } = parts;
+        let trust = Trust::new(first_renewal);
+        raft.set_first_entry(trust.mark.clone());
         let started = raft.status();
         let ceiling = MaxTimers {
             heartbeat_interval: config.heartbeat_interval,
@@ -161,7 +161,7 @@ impl<C: Clients> Driver<C> {
             space: DiskSpace::default(),
             damaged_peers: BTreeSet::new(),
             claims: PeerClaims::default(),
-            trust: Trust::new(first_renewal),
+            trust,
             restores,
             adoption: adoption::Adoption::default(),
             transfer_tried_at: Instant::default(),
@@ -222,7 +222,7 @@ impl<C: Clients> Driver<C> {
     /// Decides what follows from the inputs of this turn.
     pub fn end_turn(&mut self, now: Instant, facts: Facts) {
         self.work.now = now;
-        self.update_marks(now);
+        self.work.marks.update(&self.raft);
         self.update_restores(now);
         self.work.behaviour.continue_hand_over(now, &mut self.raft);
         self.sweep(now);

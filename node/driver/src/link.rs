@@ -30,9 +30,11 @@ pub enum Lane {
 
 /// A message to a peer.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most values are Raft messages")]
 pub enum Outgoing {
     /// A Raft message, and the verdict that is sent with it.
-    Raft(PeerMessage, Option<VerdictNotice>),
+    /// The receiver compares the stamp with its log.
+    Raft(PeerMessage, Option<VerdictNotice>, Option<Stamp>),
     /// This member's measurements, for the leader.
     Report(Box<FollowerReport>),
     /// A command of this member's client that the leader may append in the given term.
@@ -45,8 +47,6 @@ pub enum Outgoing {
     Renewed(u64, Vec<u64>),
     /// A note.
     Note(Note),
-    /// Like [`Outgoing::Raft`], with the stamp that the receiver compares with its log.
-    Stamped(PeerMessage, Option<VerdictNotice>, Stamp),
 }
 
 /// The reason why a member didn't append a command that was forwarded to it.
@@ -65,7 +65,7 @@ impl Outgoing {
     #[must_use]
     pub fn lane(&self) -> Lane {
         match self {
-            Self::Raft(message, _) | Self::Stamped(message, ..) => lane_of(&message.body),
+            Self::Raft(message, ..) => lane_of(&message.body),
             // The fate of a command follows from the order on its stream.
             // A mandate must arrive before the request to campaign.
             Self::Command(..) | Self::Note(Note::TakeOver(_)) => Lane::Data,
@@ -81,7 +81,7 @@ impl Outgoing {
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
         let payload = match self {
-            Self::Raft(message, _) | Self::Stamped(message, ..) => match &message.body {
+            Self::Raft(message, ..) => match &message.body {
                 MessageBody::Append { entries, .. } => entries
                     .iter()
                     .map(|entry| OVERHEAD_BYTES + entry.payload.len())

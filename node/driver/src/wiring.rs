@@ -60,8 +60,7 @@ impl Outgoing {
     #[must_use]
     pub fn into_input<C: Clients>(self, from: MemberId, stream: u64) -> Input<C> {
         match self {
-            Self::Raft(message, _) => Input::Message(message),
-            Self::Stamped(message, _, stamp) => Input::Stamped(message, stamp),
+            Self::Raft(message, _, stamp) => Input::of_message(message, stamp),
             Self::Report(report) => Input::Report(from, report),
             Self::Command(data, term) => Input::Forwarded(stream, term, data),
             Self::LateRenewals(data) => Input::LateRenewals(data),

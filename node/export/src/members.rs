@@ -24,7 +24,6 @@ const CLUSTER_DEFAULT: &str = "etcd-cluster";
 
 /// What a node knows about the members of its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Roster {
     /// The cluster's name; `None` if this node was not told any.
     pub cluster: Option<String>,
@@ -36,7 +35,6 @@ pub struct Roster {
 
 /// A document of [`MEMBERS_COLLECTION`], without its `_id`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(
     missing_docs,
     reason = "the fields are documented in docs/reference/ledger.md"

@@ -7,11 +7,6 @@ use tonic::{Code, Status};
 use crate::obstacles::Obstacle;
 use crate::patience::PATIENCE;
 
-/// The response of an older member to a step that it doesn't know.
-pub(crate) const UNKNOWN_STEP: &str = "the source or the step is missing";
-const TOO_OLD_FOR_USERS: &str = "the data has users or roles, but this member is older than Raftery 0.6.0. \
-                                 Upgrade all members, or add --drop-users";
-
 /// Why an import has ended before it was finished.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
@@ -35,7 +30,7 @@ pub enum SourceError<E> {
     /// No cluster imports this data.
     #[error(transparent)]
     Obstacle(Obstacle),
-    /// A member is too old for a stage, or some records have already gone through the Raft log.
+    /// The cluster version is too low for a stage, or some records have already gone through the Raft log.
     #[error("the cluster takes this import only through the Raft log")]
     NeedsLog,
     /// The cluster has refused the data, or makes no progress.
@@ -69,9 +64,6 @@ fn remedy(status: &Status) -> &'static str {
 
 pub(crate) fn classify(status: Status) -> SendError {
     match status.code() {
-        Code::InvalidArgument if status.message() == UNKNOWN_STEP => {
-            SendError::Refused(Status::unimplemented(TOO_OLD_FOR_USERS))
-        }
         Code::InvalidArgument
         | Code::FailedPrecondition
         | Code::OutOfRange

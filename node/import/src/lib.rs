@@ -7,7 +7,7 @@
 //! Sender           does so for any source. If only its end describes the source, Stage… comes before Begin
 //! ```
 //!
-//! Older members get Records…, which go through the Raft log, in place of Stage… and Adopt.
+//! A cluster below version 10 gets Records…, which go through the Raft log, in place of Stage… and Adopt.
 
 mod batches;
 mod error;
@@ -31,7 +31,7 @@ pub use self::memory::{FitError, ImportMemory};
 pub use self::obstacles::{OVER_QUOTA, Obstacle, RECORD_BYTES_MAX, quota_warning};
 pub use self::packed::{UnpackError, Unpacker};
 pub use self::prepare::{Options, PrepareError, Prepared};
-pub use self::send::{send, send_within};
+pub use self::send::send;
 pub use self::sender::{LEASES_PER_STEP, Sender};
 pub use self::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
 pub use self::step_size::{STEP_BYTES, StepSize};

@@ -17,7 +17,6 @@ const STREAM_EXACT_BYTES_MAX: u64 = 32 * MIB;
 
 /// The memory of a source's index and leases. It is displayed as advice, in whole sentences.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ImportMemory {
     /// The import fails unless a member has room for this.
     pub min_bytes: u64,
@@ -27,7 +26,6 @@ pub struct ImportMemory {
 
 /// Why [`crate::Prepared::fit_into`] has failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum FitError {
     /// The file has become unreadable.
     #[error(transparent)]

@@ -180,15 +180,7 @@ impl Prepared {
     ///
     /// # Errors
     /// If the file has become unreadable.
-    pub fn without_history(&self) -> Result<Option<Self>, FileError> {
-        self.without_history_within(u64::MAX)
-    }
-
-    /// Like [`Prepared::without_history`], but also returns `None` if the keys are far too many for this memory limit.
-    ///
-    /// # Errors
-    /// If the file has become unreadable.
-    pub fn without_history_within(&self, limit_bytes: u64) -> Result<Option<Self>, FileError> {
+    pub fn without_history(&self, limit_bytes: u64) -> Result<Option<Self>, FileError> {
         if self.source.bump == 0 || self.source.compact_revision == self.source.revision {
             return Ok(None);
         }
@@ -240,7 +232,7 @@ impl Prepared {
         let memory = self.memory(Some(limit_bytes))?;
         if memory.max_bytes > room
             && self.dropped.is_empty()
-            && let Some(live) = self.without_history_within(limit_bytes)?
+            && let Some(live) = self.without_history(limit_bytes)?
         {
             return live.fit_into(limit_bytes);
         }

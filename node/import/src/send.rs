@@ -14,21 +14,11 @@ use crate::sender::Sender;
 /// If the cluster refuses the whole file, it is offered [`Prepared::without_history`]. The whole file comes first, since
 /// it needs no memory for the keys, and since an earlier release may have begun with it.
 ///
-/// # Errors
-/// See [`SendError`].
-pub async fn send<F: Future<Output = Result<Progress, Status>>>(
-    prepared: &Arc<Prepared>,
-    call: impl FnMut(StepRequest) -> F,
-    on_progress: impl FnMut(&Progress),
-) -> Result<Progress, SendError> {
-    send_within(prepared, u64::MAX, call, on_progress).await
-}
-
-/// Like [`send`], for a sender that shares a memory limit of `limit_bytes` with the imported keys.
+/// The sender may share a memory limit of `limit_bytes` with the imported keys.
 ///
 /// # Errors
 /// See [`SendError`].
-pub async fn send_within<F: Future<Output = Result<Progress, Status>>>(
+pub async fn send<F: Future<Output = Result<Progress, Status>>>(
     prepared: &Arc<Prepared>,
     limit_bytes: u64,
     mut call: impl FnMut(StepRequest) -> F,
@@ -48,7 +38,7 @@ pub async fn send_within<F: Future<Output = Result<Progress, Status>>>(
     };
     drop(sender);
     let whole = Arc::clone(prepared);
-    match tokio::task::spawn_blocking(move || whole.without_history_within(limit_bytes)).await {
+    match tokio::task::spawn_blocking(move || whole.without_history(limit_bytes)).await {
         Ok(Ok(Some(live))) => {
             let mut sender = Sender::new(Arc::new(live), call, on_progress).within(limit_bytes);
             Ok(sender.send().await?)

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use crate::batches::{Batch, Batches};
-use crate::error::{SendError, SourceError, UNKNOWN_STEP, classify};
+use crate::error::{SendError, SourceError, classify};
 use crate::patience::Patience;
 use crate::source::{Description, RecordSource, Tally};
 use crate::step_size::{StepSize, Window};
@@ -309,9 +309,6 @@ where
     fn failure(&self, route: Route, status: Status) -> SourceError<S::Error> {
         match (route, status.code()) {
             (Route::Stage, Code::Unimplemented) => SourceError::NeedsLog,
-            (Route::Stage, Code::InvalidArgument) if status.message() == UNKNOWN_STEP => {
-                SourceError::NeedsLog
-            }
             // The cluster takes only this source, so another sender has finished it, or has opened a useless stage.
             (Route::Stage, Code::FailedPrecondition) if self.has_begun => {
                 SendError::Stalled(status).into()

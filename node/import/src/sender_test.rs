@@ -9,7 +9,6 @@ use raftery_proto::imports::step_request::Step;
 use raftery_proto::imports::{self as pb, Position, Progress, StepRequest};
 use tonic::{Code, Status};
 
-use crate::error::UNKNOWN_STEP;
 use crate::*;
 
 const RECORDS: u64 = 5;
@@ -175,7 +174,7 @@ async fn run(data: Data, cluster: Cluster) -> (String, usize, Option<SourceError
 #[tokio::test]
 async fn each_cluster_gets_only_the_steps_that_it_lacks() {
     let (file, stream) = (Data::known, Data::default);
-    let failing = |letter, code| Cluster::failing(letter, Status::new(code, UNKNOWN_STEP), 1);
+    let failing = |letter, code| Cluster::failing(letter, Status::new(code, "refused"), 1);
     let slow = Cluster {
         unfinished_adoptions: 2,
         ..Cluster::default()
@@ -191,7 +190,7 @@ async fn each_cluster_gets_only_the_steps_that_it_lacks() {
         (file(), failing('O', Code::Unimplemented), ("BOBrrrrrLF", 1)),
         (
             stream(),
-            failing('O', Code::InvalidArgument),
+            failing('O', Code::Unimplemented),
             ("OBrrrrrLF", 2),
         ),
         (

@@ -90,7 +90,7 @@ impl Logins {
             Some(keys) => return self.sign(keys, (name, &hash), revision).await,
             None => self.tokens.shared_key(&key, self.now_ms()),
         };
-        let key = match self.handle.cluster_version() >= ClusterVersion::BINDS_TOKENS {
+        let key = match self.handle.view().cluster_version() >= ClusterVersion::BINDS_TOKENS {
             true => simple::key_of_password(&key, &hash),
             false => key,
         };

@@ -25,7 +25,7 @@ impl Member for Handle {
     }
 
     fn has_abandoned(&self, lineage: u64) -> bool {
-        self.ended_lineages().contains(&lineage)
+        self.membership().ended_lineages().contains(&lineage)
     }
 
     fn last_older_peer_ms(&self) -> Option<u64> {

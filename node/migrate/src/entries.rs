@@ -178,7 +178,8 @@ mod tests {
             ..TxnOp::default()
         }));
         let (options, version) = (StoreOptions::default(), ClusterVersion::HIGHEST);
-        let mut state = State::open(MemFs::new(1), Path::new("/data"), options, version).unwrap();
+        let mut state =
+            State::open(MemFs::new(1), Path::new("/data"), options, version, 0).unwrap();
         for (index, op) in (1..).zip(&ops) {
             let id = LogId {
                 term: Term(1),

@@ -39,7 +39,6 @@ impl crate::etcdserverpb::WatchResponse {
 
 /// The cause of a failed request. The variants up to `Unavailable` are [transient](Self::is_transient).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Failure {
     /// There is no connection, so the request was not sent.
     Unreachable,

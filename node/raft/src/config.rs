@@ -96,7 +96,6 @@ pub struct ReadShortcuts {
 
 /// How often a member has saved a round trip since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ShortcutCounts {
     /// Entries that it has committed as a follower before its leader reported the commit.
     pub early_commits: u64,

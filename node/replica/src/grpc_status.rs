@@ -178,7 +178,6 @@ fn auth_code(error: AuthError) -> Code {
         | AuthError::RoleNotGranted
         | AuthError::PermissionNotGranted => Code::FailedPrecondition,
         AuthError::TooLarge => Code::ResourceExhausted,
-        AuthError::OldMembers => Code::Unavailable,
     }
 }
 
@@ -188,14 +187,11 @@ fn import_code(error: &ImportError) -> Code {
         ImportError::NotAwaited
         | ImportError::OtherSource(_)
         | ImportError::OtherMove(_)
-        | ImportError::OtherStage
-        | ImportError::TooOldToMove
-        | ImportError::OldMember => Code::FailedPrecondition,
+        | ImportError::OtherStage => Code::FailedPrecondition,
         ImportError::OtherPosition => Code::Aborted,
         ImportError::TooLarge { .. } | ImportError::NoMemory(_) | ImportError::TooManyUsers => {
             Code::OutOfRange
         }
-        ImportError::AwaitsMembers => Code::Unavailable,
         ImportError::NoStages => Code::Unimplemented,
         ImportError::Hash { .. } | ImportError::StageHash { .. } => Code::DataLoss,
     }

@@ -1,4 +1,4 @@
-//! The node's API for its status and its administration. Keys are reached only through
+//! The node's API for the requests that it serves. [`StatusView`], [`MemberChanges`] and [`Imports`] have the rest. Keys are reached only through
 //! [`crate::client::Client`].
 
 mod alarms;
@@ -13,6 +13,7 @@ mod membership;
 mod moving;
 mod notices;
 mod overview;
+mod parts;
 mod peer_reports;
 mod peer_urls;
 mod prefix_quotas;
@@ -44,6 +45,7 @@ pub use self::importing::{ImportProgress, imported_write};
 pub use self::membership::MembershipChange;
 pub use self::moving::MoveState;
 pub use self::overview::Overview;
+pub use self::parts::{Imports, MemberChanges, StatusView};
 pub use self::views::{LedgerPart, LedgerRows, LedgerStatus, MemberProgress, StoreStatus};
 use crate::actions::Actions;
 use crate::data::identity::{AssignError, Assignment};
@@ -180,7 +182,8 @@ impl Handle {
     /// Returns the error for a request that finds no running member.
     #[must_use]
     pub fn not_running(&self) -> RequestError {
-        self.moved()
+        self.membership()
+            .moved()
             .map_or(RequestError::NotOpen, |_| RequestError::Moved)
     }
 
@@ -394,7 +397,7 @@ impl Handle {
     /// Returns true if this node has no identity yet.
     #[must_use]
     pub fn is_blank(&self) -> bool {
-        self.running_cell().get().is_none() && self.moved().is_none()
+        self.running_cell().get().is_none() && self.membership().moved().is_none()
     }
 
     /// Returns true if the cluster is open for clients.

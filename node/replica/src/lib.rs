@@ -16,7 +16,7 @@ pub mod actions;
 mod background;
 pub mod client;
 mod clock;
-mod data;
+pub mod data;
 mod disk_share;
 pub mod error;
 mod events;

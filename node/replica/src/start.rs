@@ -162,8 +162,7 @@ impl OpenedData {
             .filter_map(Leadership::of)
             .collect();
         let mut evicted = EvictedEntries::take(&mut recovered, buffer_bytes);
-        let mut state =
-            State::open_reaching(RealFs, &config.data_dir, options, version_max, dropped)?;
+        let mut state = State::open(RealFs, &config.data_dir, options, version_max, dropped)?;
         let hides_conflict = state.cluster.leaderships.last().is_some_and(|mark| {
             (evicted.base().index.next()..=evicted.last().index).contains(&mark.at().index)
                 && !marks.contains(mark)
@@ -206,20 +205,6 @@ impl OpenedData {
 /// # Errors
 /// If the data directory, the random number generator or a thread fails.
 pub fn start(
-    config: &NodeConfig,
-    data: OpenedData,
-    metrics: &Arc<Metrics>,
-    connector: &PeerConnector,
-) -> Result<(Arc<RunningMember>, MemberTasks), StartError> {
-    let memory = Arc::new(ClientMemory::new(config, metrics));
-    start_within(config, data, metrics, connector, &memory)
-}
-
-/// Like [`start`], for a member that shares `memory` with the node's ports.
-///
-/// # Errors
-/// As for [`start`].
-pub fn start_within(
     config: &NodeConfig,
     data: OpenedData,
     metrics: &Arc<Metrics>,

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use raftery_driver::{FollowerReport, Outgoing, VerdictNotice};
+use raftery_driver::Outgoing;
 pub use raftery_driver::{Lane, Refusal};
 use raftery_proto::peer as proto;
 use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, MessageBody, PeerMessage, Term};
@@ -147,16 +147,6 @@ impl Transport {
         }
     }
 
-    /// Sends this member's measurements to the leader.
-    pub fn send_report(&self, leader: MemberId, report: FollowerReport) {
-        self.queue(leader, Outgoing::Report(Box::new(report)));
-    }
-
-    /// Queues a message. Drops it if the receiver is unknown or its queue is full.
-    pub fn send(&self, message: PeerMessage, notice: Option<VerdictNotice>) {
-        self.queue(message.to, Outgoing::Raft(message, notice));
-    }
-
     /// Forwards a client's command to the leader of `term`. Returns true if the command was queued. If
     /// not, it was certainly not sent.
     #[must_use]
@@ -184,10 +174,7 @@ impl Transport {
             notices.try_send(Ok(answer)).is_ok()
         };
         let queued = match (self.stream_of_unknown_sender(to), outgoing) {
-            (Some(notices), Outgoing::Raft(message, _)) => answer(notices, message, None),
-            (Some(notices), Outgoing::Stamped(message, _, stamp)) => {
-                answer(notices, message, Some(stamp))
-            }
+            (Some(notices), Outgoing::Raft(message, _, stamp)) => answer(notices, message, stamp),
             (_, outgoing) => (self.peers.get(&to)).is_some_and(|link| link.queue(outgoing)),
         };
         if !queued {

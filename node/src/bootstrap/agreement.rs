@@ -46,9 +46,6 @@ pub(super) struct Vote {
 pub(super) enum Stance {
     /// The disk takes part in ballots.
     Voting(Vote),
-    /// An earlier release runs on this disk, or has run. It tells its incarnation to any peer, and founds
-    /// a cluster as soon as it knows all others. So the disk can only be one of a complete set of founders.
-    WaitsForAll,
     /// These founders are chosen, and this disk is one of them. Final.
     Founds(Founders),
     /// The cluster with this ID exists. The disk founds no other one.
@@ -196,11 +193,11 @@ impl Agreement {
                     self.follow(cluster_id, None);
                     return Next::GiveUp { cluster_id };
                 }
-                // Members of earlier releases don't name the founders, but have a complete set.
+                // The oldest data directories do not name their founders, which were a complete set.
                 self.follow(cluster_id, founders.or_else(|| self.all_disks()));
                 match self.stance {
                     Stance::Founds(_) => Next::AskAgain,
-                    Stance::Voting(_) | Stance::WaitsForAll | Stance::Reached(_) => Next::Join,
+                    Stance::Voting(_) | Stance::Reached(_) => Next::Join,
                 }
             }
             Answer::Blank {
@@ -234,11 +231,7 @@ impl Agreement {
                 let chosen = self.chosen(&vote).filter(|chosen| self.is_one_of(chosen));
                 self.stance = chosen.map_or(Stance::Voting(vote), Stance::Founds);
             }
-            // If any disk votes, it decides. Otherwise the complete set is the only one possible.
-            Stance::WaitsForAll if self.peers_waiting_for_all() + 1 == self.plan.size() => {
-                self.stance = self.all_disks().map_or(Stance::WaitsForAll, Stance::Founds);
-            }
-            Stance::WaitsForAll | Stance::Founds(_) | Stance::Reached(_) => {}
+            Stance::Founds(_) | Stance::Reached(_) => {}
         }
     }
 
@@ -277,7 +270,7 @@ impl Agreement {
         }
         let promises = self.peer_votes().filter(|peer| peer.promised == ballot);
         let promises: Vec<&Vote> = promises.chain([&vote]).collect();
-        if self.is_quorum(promises.len()) {
+        if promises.len() >= self.plan.majority() {
             let earlier = promises.iter().filter_map(|vote| vote.accepted.as_ref());
             let latest = earlier
                 .filter(|p| self.is_viable(p))
@@ -294,7 +287,7 @@ impl Agreement {
         let voting = self.peer_votes().count() + 1;
         let has_majority = voting >= self.plan.majority();
         self.majority_since = has_majority.then(|| self.majority_since.unwrap_or(now));
-        if voting + self.peers_waiting_for_all() == self.plan.size() {
+        if voting == self.plan.size() {
             return self.all_disks();
         }
         let disk = |place| {
@@ -311,14 +304,9 @@ impl Agreement {
         let mut proposals = votes().filter_map(|vote| vote.accepted.as_ref());
         let chosen = proposals.find(|proposal| {
             let acceptors = votes().filter(|vote| has_accepted(vote, proposal.ballot));
-            self.is_quorum(acceptors.count()) && self.is_viable(proposal)
+            acceptors.count() >= self.plan.majority() && self.is_viable(proposal)
         });
         chosen.map(|proposal| proposal.founders.clone())
-    }
-
-    /// A quorum is a majority of the places, or all disks that can vote. Any two have a disk in common.
-    fn is_quorum(&self, votes: usize) -> bool {
-        votes >= self.plan.majority() || votes + self.peers_waiting_for_all() == self.plan.size()
     }
 
     /// Returns false if so many of the proposed disks have been replaced that the rest could never elect
@@ -353,11 +341,6 @@ impl Agreement {
 
     fn peer_votes(&self) -> impl Iterator<Item = &Vote> {
         self.answers.iter().filter_map(vote_in)
-    }
-
-    fn peers_waiting_for_all(&self) -> usize {
-        let waits = |answer: &&Answer| matches!(answer, Answer::Blank { stance, .. } if *stance == Stance::WaitsForAll);
-        self.answers.iter().filter(waits).count()
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) enum Mismatch {
     Members,
     #[error("another node of --initial-cluster responds at this URL; correct the URL")]
     Place,
+    #[error("it runs a release before 0.11.0; use the same release on all nodes")]
+    Release,
     #[error("its response is malformed")]
     Malformed,
 }
@@ -49,7 +51,6 @@ pub(super) fn encode(plan: u64, place: usize, stance: &Stance) -> proto::Foundin
                 founders: accepted.as_ref().map(|p| encode_founders(&p.founders)),
             })
         }
-        Stance::WaitsForAll => founding::Stance::WaitsForAll(true),
         Stance::Founds(founders) => founding::Stance::Founds(encode_founders(founders)),
         Stance::Reached(cluster_id) => founding::Stance::Reached(*cluster_id),
     };
@@ -88,7 +89,7 @@ pub(super) fn decode(
     }
     let incarnation = nonzero(answer.incarnation).ok_or(Mismatch::Malformed)?;
     let stance = match answer.founding {
-        None => Ok(Stance::WaitsForAll),
+        None => Err(Mismatch::Release),
         Some(founding) if founding.plan != plan.fingerprint() => Err(Mismatch::Members),
         Some(founding) if founding.place != place as u64 => Err(Mismatch::Place),
         Some(founding) => decode_stance(plan, founding).ok_or(Mismatch::Malformed),
@@ -129,7 +130,6 @@ fn decode_stance(plan: &Plan, founding: proto::Founding) -> Option<Stance> {
             let promised = decode_ballot(vote.promised?)?;
             Stance::Voting(Vote { promised, accepted })
         }
-        founding::Stance::WaitsForAll(_) => Stance::WaitsForAll,
         founding::Stance::Founds(chosen) => Stance::Founds(founders(chosen)?),
         founding::Stance::Reached(cluster_id) => Stance::Reached(cluster_id),
     })

@@ -46,7 +46,8 @@ fn start(fs: &MemFs, shown: &mut Option<(u64, usize)>) -> anyhow::Result<()> {
         segment_bytes: SEGMENT_BYTES,
     };
     let has_log = Wal::open(fs.clone(), &wal_dir(&config), options)?.is_some();
-    let incarnation = open_disk(fs, &config.data_dir, has_log)?;
+    let incarnation =
+        raftery_replica::data::incarnation::load_or_create(fs, &config.data_dir, has_log)?;
     let mut record = Record::load(fs, &config.data_dir, incarnation)?;
     let stances = stances(incarnation);
     let found = stances.iter().position(|s| *s == record.stance(&plan, 0));
@@ -84,7 +85,9 @@ fn no_crash_costs_a_founder_its_incarnation_or_its_promises() {
             let mut shown = shown;
             start(&fs, &mut shown).unwrap_or_else(|e| panic!("at {at}, {crash}: {e:#}"));
             // The member may run now. If its log is lost, it must not pass for the same disk.
-            let without_log = open_disk(&fs, &config().data_dir, false).unwrap();
+            let without_log =
+                raftery_replica::data::incarnation::load_or_create(&fs, &config().data_dir, false)
+                    .unwrap();
             assert_ne!(without_log, shown.unwrap().0, "at {at}, {crash}");
         }
     }
@@ -93,7 +96,7 @@ fn no_crash_costs_a_founder_its_incarnation_or_its_promises() {
 #[test]
 fn promises_survive_a_start_with_other_flags() {
     let (fs, dir) = (MemFs::new(1), config().data_dir);
-    let incarnation = open_disk(&fs, &dir, false).unwrap();
+    let incarnation = raftery_replica::data::incarnation::load_or_create(&fs, &dir, false).unwrap();
     let [new, promised, ..] = stances(incarnation);
     let [first, second] = ["t", "u"].map(|token| Plan::of_size(token, 3));
     let load = || Record::load(&fs, &dir, incarnation).unwrap();
@@ -103,16 +106,4 @@ fn promises_survive_a_start_with_other_flags() {
     load().save(&fs, &dir, (&second, 0), &reached).unwrap();
     assert_eq!(load().stance(&first, 0), promised);
     assert_eq!(load().attempt_for(7).unwrap().token, "u");
-}
-
-#[test]
-fn an_incarnation_of_an_earlier_release_waits_for_all() {
-    let (fs, dir) = (MemFs::new(1), config().data_dir);
-    let old = incarnation::load_or_create(&fs, &dir, false, |_| Ok(())).unwrap();
-    assert_eq!(open_disk(&fs, &dir, false).unwrap(), old);
-    let record = Record::load(&fs, &dir, old).unwrap();
-    assert_eq!(
-        record.stance(&Plan::of_size("t", 3), 0),
-        Stance::WaitsForAll
-    );
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raftery_config::NodeConfig;
 use raftery_fs::Fs;
 use raftery_raft::{ConfChange, Entry, HardState, LogId, LogIndex, MemberId, Payload, Term};
+use raftery_replica::data::incarnation::mark_incarnation_used;
 use raftery_replica::error::StartError;
 use raftery_replica::start::wal_dir;
 use raftery_state::MemberRecord;
@@ -12,7 +13,6 @@ use raftery_wal::{Wal, WalIdentity, WalOptions};
 
 use super::beginning::Beginning;
 use crate::error::RunError;
-use crate::incarnation::mark_incarnation_used;
 
 /// The largest first segment of a new log. A segment is filled with zeros before it is used, and a new
 /// member should not wait long for that. The next segment is prepared in the background.

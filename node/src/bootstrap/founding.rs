@@ -201,11 +201,6 @@ impl Founding<'_> {
                 needed = self.plan.majority(),
                 "waiting for peers listed in --initial-cluster"
             ),
-            Stance::WaitsForAll if self.log_limit.allows("all") => warn!(
-                ?missing,
-                "waiting for all peers listed in --initial-cluster, because an earlier release has started on this \
-                 data directory. If no cluster exists yet, empty {dir} on all nodes to let a majority bootstrap it"
-            ),
             // The advice below would delete etcd's data.
             Stance::Reached(cluster_id) if describe(&self.plan.token).is_some() => {
                 if self.log_limit.allows("reached") {
@@ -220,7 +215,7 @@ impl Founding<'_> {
                 "waiting to join cluster {cluster_id:x}, which needs a quorum without this node. If that cluster is \
                  permanently lost, empty {dir} or use another --initial-cluster-token"
             ),
-            Stance::Voting(_) | Stance::WaitsForAll | Stance::Reached(_) | Stance::Founds(_) => {}
+            Stance::Voting(_) | Stance::Reached(_) | Stance::Founds(_) => {}
         }
     }
 }

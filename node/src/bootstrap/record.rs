@@ -1,4 +1,4 @@
-//! The file `founding`: what a disk has agreed to while it was blank. Earlier releases ignore it.
+//! The file `founding`: what a disk has agreed to while it was blank.
 
 use std::io;
 use std::path::Path;
@@ -15,7 +15,7 @@ const FOUNDING_FILE: &str = "founding";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     incarnation: u64,
-    /// An earlier release has created the incarnation; see [`Stance::WaitsForAll`].
+    /// Not used, but release 0.12.0 needs it after a rollback.
     waits_for_all: bool,
     /// One for each plan that the node was started with. A node whose flags are changed and changed back
     /// must not forget its promises.
@@ -35,12 +35,6 @@ pub(super) struct Attempt {
 }
 
 impl Record {
-    /// Writes the record of a new incarnation. This must be durable before the incarnation is: an
-    /// incarnation without a record counts as that of an earlier release.
-    pub(super) fn create<F: Fs>(fs: &F, data_dir: &Path, incarnation: u64) -> io::Result<()> {
-        Self::empty(incarnation, false).write(fs, data_dir)
-    }
-
     pub(super) fn load<F: Fs>(fs: &F, data_dir: &Path, incarnation: u64) -> io::Result<Self> {
         let path = data_dir.join(FOUNDING_FILE);
         let parse = |bytes: Vec<u8>| {
@@ -51,13 +45,12 @@ impl Record {
         };
         let found = small::read(fs, &path)?.map(parse).transpose()?;
         let own = found.filter(|record| record.incarnation == incarnation);
-        Ok(own.unwrap_or_else(|| Self::empty(incarnation, true)))
+        Ok(own.unwrap_or_else(|| Self::empty(incarnation)))
     }
 
     pub(super) fn stance(&self, plan: &Plan, place: usize) -> Stance {
         match self.position(plan, place) {
             Some(at) => self.attempts[at].stance.clone(),
-            None if self.waits_for_all => Stance::WaitsForAll,
             None => Stance::Voting(Vote::default()),
         }
     }
@@ -89,7 +82,7 @@ impl Record {
             cluster_id: match stance {
                 Stance::Founds(founders) => Some(plan.cluster_id(founders)),
                 Stance::Reached(cluster_id) => Some(*cluster_id),
-                Stance::Voting(_) | Stance::WaitsForAll => None,
+                Stance::Voting(_) => None,
             },
         });
         self.write(fs, data_dir)
@@ -107,10 +100,10 @@ impl Record {
         self.attempts.is_empty()
     }
 
-    fn empty(incarnation: u64, waits_for_all: bool) -> Self {
+    fn empty(incarnation: u64) -> Self {
         Self {
             incarnation,
-            waits_for_all,
+            waits_for_all: false,
             attempts: Vec::new(),
         }
     }

@@ -22,22 +22,22 @@ impl<'a> MemoryShortage<'a> {
             "Cause: {}. This member tries again by itself when the limit has risen.",
             refusal.message()
         );
-        handle.raise_notice(TITLE, text);
+        handle.view().raise_notice(TITLE, text);
         Self {
             handle,
-            limit_bytes: handle.stored_memory().limit_bytes,
+            limit_bytes: handle.view().stored_memory().limit_bytes,
             began: Instant::now(),
         }
     }
 
     pub(super) fn may_be_over(&self) -> bool {
-        self.handle.stored_memory().limit_bytes != self.limit_bytes
+        self.handle.view().stored_memory().limit_bytes != self.limit_bytes
             || self.began.elapsed() >= RETRY_AFTER
     }
 }
 
 impl Drop for MemoryShortage<'_> {
     fn drop(&mut self) {
-        self.handle.withdraw_notice(TITLE);
+        self.handle.view().withdraw_notice(TITLE);
     }
 }

@@ -8,6 +8,7 @@ use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
 use raftery_import::{FitError, Options, PrepareError, Prepared, Unpacker, quota_warning};
+use raftery_replica::data::foreign_data::own_data_dir;
 use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
 use raftery_state::auth::Auth;
@@ -75,11 +76,6 @@ impl Source {
     }
 }
 
-/// Returns true if the settings lead to something to import.
-pub(crate) fn has_source(config: &NodeConfig) -> bool {
-    config.import.file.is_some() || own_data_dir(config).is_some()
-}
-
 /// Reads all of the source, if there is one. `begun` is what the cluster imports already. This blocks.
 pub(crate) fn open_source(
     config: &NodeConfig,
@@ -120,7 +116,7 @@ pub(crate) fn open_source(
         let fits = found.check_quota(config.quota_backend_bytes).is_ok();
         match begun.map_or(fits, |begun| begun == found) {
             true => Ok(whole),
-            false => Ok(whole.without_history_within(limit_bytes)?.unwrap_or(whole)),
+            false => Ok(whole.without_history(limit_bytes)?.unwrap_or(whole)),
         }
     });
     let prepared = match prepared {
@@ -170,14 +166,6 @@ fn unpacker(config: &NodeConfig) -> Unpacker {
         dir: existing.unwrap_or(Path::new(".")).to_owned(),
         ..Unpacker::default()
     }
-}
-
-/// Returns etcd's directory within `--data-dir`.
-fn own_data_dir(config: &NodeConfig) -> Option<DataDir> {
-    let member = config.data_dir.join("member");
-    let wal = config.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
-    let is_there = config.start != ClusterStart::Managed && member.join("snap/db").is_file();
-    is_there.then_some(DataDir { member, wal })
 }
 
 /// Returns the settings with which the members of etcd's cluster found the new one. As in etcd, the data

@@ -89,16 +89,13 @@ pub struct Origin {
 
 /// The first byte of an encoded [`ClusterState`]. The fields follow, encoded with postcard.
 const LAYOUT: u8 = 1;
-/// The same for a state whose [`Origin`] follows. Only entries of [`ClusterVersion::IMPORTS`] set one.
+/// The same for a state whose [`Origin`] follows.
 const LAYOUT_WITH_ORIGIN: u8 = 9;
-/// The same for a state whose [`Origin`] and [`Auth`] follow. Only entries of [`ClusterVersion::USERS`] change
-/// the latter.
+/// The same for a state whose [`Origin`] and [`Auth`] follow.
 const LAYOUT_WITH_USERS: u8 = 10;
-/// The same for a state whose [`Origin`], [`Auth`] and [`Move`] follow. Only entries of
-/// [`ClusterVersion::MOVES`] begin one.
+/// The same for a state whose [`Origin`], [`Auth`] and [`Move`] follow.
 const LAYOUT_WITH_MOVE: u8 = 11;
-/// The same for a state whose [`Origin`], [`Auth`], optional [`Move`], [`Leadership`]s and exit grant follow. Only
-/// entries of [`ClusterVersion::MARKS_LEADERSHIPS`] set the last two.
+/// The same for a state whose [`Origin`], [`Auth`], optional [`Move`], [`Leadership`]s and exit grant follow.
 const LAYOUT_WITH_LEADERSHIPS: u8 = 12;
 /// The first byte of a state that has [`QuotaRules`]. They follow, and then the rest of the state in one of the other
 /// layouts. Only entries of [`ClusterVersion::PREFIX_QUOTAS`] set rules.

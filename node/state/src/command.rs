@@ -34,7 +34,7 @@ use crate::members::is_peer_url;
 use crate::prefix_rules::{QuotaChange, QuotaRuleError};
 
 const LAYOUT_VERSION: u8 = 1;
-/// Used only while authentication is on, so only from [`ClusterVersion::USERS`] on.
+/// Used only while authentication is on.
 const LAYOUT_WITH_LOGIN: u8 = 2;
 const HEADER_BYTES: usize = 18;
 const CLOCK_USE_AT: usize = 17;
@@ -135,31 +135,29 @@ pub enum Command {
         /// The IDs of the leases.
         leases: Vec<i64>,
     },
-    /// Advances the lease clock after an outage, and gives each lease its whole time to live again. Needs
-    /// [`ClusterVersion::RESTARTS_LEASES`].
+    /// Advances the lease clock after an outage, and gives each lease its whole time to live again.
     RestartLeases {
         /// The present value of the lease clock, in milliseconds.
         to_ms: u64,
     },
-    /// Takes a step of an import. Needs [`ClusterVersion::IMPORTS`].
+    /// Takes a step of an import.
     Import(ImportStep),
-    /// Records that one member has continued alone after a lost quorum. Needs [`ClusterVersion::IMPORTS`].
+    /// Records that one member has continued alone after a lost quorum.
     EndLineage {
         /// The lineage that the member has left.
         lineage: u64,
         /// The revision rises by this number, and all history is compacted. With 0, neither happens.
         bump: u64,
     },
-    /// Changes users or roles. Needs [`ClusterVersion::USERS`].
+    /// Changes users or roles.
     Auth(AuthChange),
-    /// Identifies the leader of this entry's term; see [`crate::Leadership`]. Needs
-    /// [`ClusterVersion::MARKS_LEADERSHIPS`].
+    /// Identifies the leader of this entry's term; see [`crate::Leadership`].
     MarkLeadership {
         /// A random number of the leader's process.
         id: u64,
     },
     /// Lets a member with a damaged store exit; see [`crate::ExitRequest`]. It has no effect if the state has changed
-    /// since the leader's decision. Needs [`ClusterVersion::GRANTS_EXITS`].
+    /// since the leader's decision.
     GrantExit {
         /// The ID of the member.
         id: u64,

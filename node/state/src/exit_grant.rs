@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use raftery_raft::MemberId;
 
 use crate::cluster_state::ClusterState;
-use crate::cluster_version::ClusterVersion;
 use crate::command::Command;
 
 /// The condition of a member's store. A greater value is worse.
@@ -42,9 +41,6 @@ pub struct ExitRequest {
 /// Why a damaged member must keep running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ExitRefusal {
-    /// The cluster version has no [`Command::GrantExit`].
-    #[error("not all members are upgraded yet")]
-    ClusterVersion,
     /// Nobody could fill the disk of a replacement.
     #[error("the leader's store is damaged too")]
     LeaderDamaged,
@@ -67,9 +63,6 @@ impl ExitRequest {
     /// If the member must keep running for now.
     pub fn decide(&self, cluster: &ClusterState) -> Result<Command, ExitRefusal> {
         let (membership, holder) = (&cluster.membership, cluster.exit_grant);
-        if cluster.settings.cluster_version < ClusterVersion::GRANTS_EXITS {
-            return Err(ExitRefusal::ClusterVersion);
-        }
         if self.is_leader_damaged {
             return Err(ExitRefusal::LeaderDamaged);
         }
@@ -113,7 +106,6 @@ mod tests {
 
     fn cluster(voters: u64) -> ClusterState {
         let mut cluster = ClusterState::default();
-        cluster.settings.cluster_version = ClusterVersion::GRANTS_EXITS;
         cluster.membership.voters = (1..=voters).map(MemberId).collect();
         cluster
     }
@@ -154,14 +146,6 @@ mod tests {
             let decision = request(2, conditions).decide(&cluster(voters));
             assert_eq!(decision.err(), refusal, "{voters} voters: {conditions:?}");
         }
-    }
-
-    #[test]
-    fn no_command_is_written_before_its_cluster_version() {
-        let mut cluster = cluster(3);
-        cluster.settings.cluster_version = ClusterVersion::PACKS;
-        let decision = request(2, &[Intact, Damaged, Intact]).decide(&cluster);
-        assert_eq!(decision, Err(ExitRefusal::ClusterVersion));
     }
 
     #[test]

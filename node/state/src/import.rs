@@ -32,7 +32,7 @@ const AUTH_REVISION_MAX: u64 = 1 << 62;
 /// How far a source may exceed the quota. A leader holds about half as much in entries that aren't applied yet.
 const QUOTA_EXCESS_BYTES_MAX: u64 = 256 << 20;
 
-/// A step of an import. Needs [`crate::ClusterVersion::IMPORTS`]. Log entries contain it, so new variants go at
+/// A step of an import. Log entries contain it, so new variants go at
 /// the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ImportStep {
@@ -64,7 +64,7 @@ pub enum ImportStep {
         /// get the longest time to live.
         missing_leases: Vec<i64>,
     },
-    /// Like [`ImportStep::Finish`], and adds users and roles. Needs [`crate::ClusterVersion::USERS`].
+    /// Like [`ImportStep::Finish`], and adds users and roles.
     FinishWithUsers {
         /// The source, which must be complete.
         source: ImportSource,
@@ -75,7 +75,7 @@ pub enum ImportStep {
         /// The key for tokens, if the import turns authentication on.
         key: TokenKey,
     },
-    /// Takes a step of a move. Needs [`crate::ClusterVersion::MOVES`].
+    /// Takes a step of a move.
     Move {
         /// The cluster ID of the source.
         source_id: u64,
@@ -150,11 +150,6 @@ pub enum ImportError {
          new cluster"
     )]
     OtherMove(u64),
-    /// The cluster version is too low for a move.
-    #[error(
-        "a live migration needs all members to be connected, and to run Raftery 0.7.0 or later"
-    )]
-    TooOldToMove,
     /// The step doesn't follow from the previous ones.
     #[error("the import is at another position")]
     OtherPosition,
@@ -180,18 +175,6 @@ pub enum ImportError {
         "users and roles would take more than 4 MiB. Delete some in the source, or add --drop-users"
     )]
     TooManyUsers,
-    /// A member doesn't support users.
-    #[error(
-        "the data has users or roles, but a member is older than Raftery 0.6.0. Upgrade all members, or add \
-         --drop-users"
-    )]
-    OldMember,
-    /// The cluster version is too low for users, but may rise.
-    #[error(
-        "the data has users or roles, so all members must be connected and run Raftery 0.6.0 or later. Start \
-         the missing ones, or add --drop-users"
-    )]
-    AwaitsMembers,
     /// The data must be sent through the log.
     #[error("this cluster cannot stage the import; send its records through the log")]
     NoStages,

@@ -7,7 +7,7 @@
 //! clock's value, plus 100 ms, plus the time to live. Once the clock has reached the deadline, the leader
 //! revokes the lease ([`crate::LeaseExpiry`]).
 //!
-//! From [`ClusterVersion::IDLES`] on, the leader of a calm cluster appends the value alone only if a deadline has
+//! The leader of a calm cluster appends the value alone only if a deadline has
 //! passed, or after ten seconds. So the remaining time of a lease is told from [`LeaseClock::estimate`].
 //!
 //! # How a leader calculates the value
@@ -39,8 +39,7 @@
 //!   and up to 100 ms if the last such entry used an older value.
 //! - While no leader has a majority, nothing expires. A short time counts nevertheless. After an outage, or
 //!   if the next leader can't tell whether there was one, each lease has its whole time again
-//!   ([`Command::RestartLeases`]; the module `outages` decides). Below cluster version 2 an outage counts,
-//!   too, unless the next leader was restarted since it received the last value.
+//!   ([`Command::RestartLeases`]; the module `outages` decides).
 //! - If the leader's clock stands still, for example because its virtual machine is paused, all leases live
 //!   longer by that time. If the others elect a new leader meanwhile, only by the time until then.
 //! - Clocks may run apart. A lease is up to that much shorter or longer.
@@ -50,7 +49,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_raft::{Entry, Instant, LogId, LogIndex, Payload, ProposeError, Raft, Term};
 
-use crate::cluster_version::ClusterVersion;
 use crate::command::{self, ClockUse, Command, NO_CLIENT};
 use crate::leases::CLOCK_LAG_MAX;
 use crate::outages::Outages;
@@ -63,8 +61,6 @@ const IDLE_ADVANCE_INTERVAL: Duration = Duration::from_secs(10);
 /// What the lease clock needs to know about its member in each turn.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockDemand {
-    /// The cluster version in the applied state.
-    pub version: ClusterVersion,
     /// The earliest deadline in the applied state; `None` without leases.
     pub first_deadline_ms: Option<u64>,
     /// Whether this leader has seen nothing but healthy members for a while.
@@ -89,7 +85,6 @@ pub struct LeaseClock {
     outages: Outages,
     /// What the last call of [`LeaseClock::tick`] has told about the applied state.
     has_leases: bool,
-    version: ClusterVersion,
     /// Whether a peer has connected since that call.
     has_new_peer: bool,
     /// The restarts of leases that this member has appended since that call.
@@ -110,7 +105,6 @@ impl LeaseClock {
             appended: None,
             outages: Outages::new(now, election_timeout),
             has_leases: false,
-            version: ClusterVersion::FIRST,
             has_new_peer: false,
             restarts: 0,
         }
@@ -165,7 +159,7 @@ impl LeaseClock {
     /// several times within the time of an outage.
     pub fn on_confirmed(&mut self, now: Instant, commit: LogIndex) {
         // An entry that waits may do so because all disks hang.
-        if self.version >= ClusterVersion::IDLES && commit >= self.written {
+        if commit >= self.written {
             self.outages.on_able_to_commit(now);
         }
     }
@@ -203,7 +197,7 @@ impl LeaseClock {
     ) -> Result<LogId, ProposeError> {
         if command::clock_use(&data) == ClockUse::Reads {
             self.append_value(now, raft, CLOCK_LAG_MAX)?;
-        } else if self.has_leases && self.needs_restart(now, raft.term()) {
+        } else if self.has_leases && self.outages.needs_restart(now, raft.term()) {
             // This command may revoke the leases that have expired in the outage.
             let _ = self.append_value(now, raft, CLOCK_LAG_MAX);
         }
@@ -214,12 +208,11 @@ impl LeaseClock {
     /// often, with the facts of the applied state. Returns the number of restarts of the leases that this
     /// member has appended since the last call.
     pub fn tick(&mut self, now: Instant, raft: &mut Raft, demand: ClockDemand) -> u64 {
-        (self.version, self.has_leases) = (demand.version, demand.first_deadline_ms.is_some());
+        self.has_leases = demand.first_deadline_ms.is_some();
         let has_new_peer = std::mem::take(&mut self.has_new_peer);
         if let Some(deadline_ms) = demand.first_deadline_ms {
             // Beside other entries, the value costs no sync.
-            let is_idle = demand.version >= ClusterVersion::IDLES
-                && demand.is_calm
+            let is_idle = demand.is_calm
                 && self.outages.worked_until().is_some()
                 && raft.last_index() == raft.commit()
                 && self.line_at(now) < deadline_ms;
@@ -246,7 +239,7 @@ impl LeaseClock {
         let value_ms = raft.last_id_if_leader().and(self.value_at(now, term));
         let to_ms = value_ms.ok_or(ProposeError::NotLeader { leader: None })?;
         let age = |last_ms| Duration::from_millis(to_ms.saturating_sub(last_ms));
-        let is_restart = self.needs_restart(now, term);
+        let is_restart = self.outages.needs_restart(now, term);
         if !is_restart
             && let Some((appended_in, last_ms)) = self.appended
             && appended_in == term
@@ -267,10 +260,6 @@ impl LeaseClock {
             self.restarts += u64::from(self.has_leases);
         }
         Ok(())
-    }
-
-    fn needs_restart(&self, now: Instant, term: Term) -> bool {
-        self.version >= ClusterVersion::RESTARTS_LEASES && self.outages.needs_restart(now, term)
     }
 
     /// Returns the value that the leader of `term` calculates. Returns `None` until an entry of that term
@@ -361,19 +350,18 @@ mod tests {
 
     #[test]
     fn confirmations_are_no_outage_unless_an_entry_waits() {
-        for (version, commit, is_outage) in [(6, 5, false), (6, 4, true), (5, 5, true)] {
+        for (commit, is_outage) in [(5, false), (4, true)] {
             let mut clock = LeaseClock::new(at(0), id(1, 3), 0, ELECTION_TIMEOUT);
-            clock.version = ClusterVersion(version);
             clock.on_leader_known(Term(1));
             clock.on_written(at(0), &[advance(id(1, 4), 0), blank(id(1, 5))]);
             clock.on_committed(at(0), &advance(id(1, 4), 0));
             for ms in (500..10_000).step_by(500) {
                 clock.on_confirmed(at(ms), LogIndex(commit));
             }
-            assert_eq!(clock.needs_restart(at(10_000), Term(2)), is_outage);
+            assert_eq!(clock.outages.needs_restart(at(10_000), Term(2)), is_outage);
             assert_eq!(clock.estimate(), Some(if is_outage { 0 } else { 9_500 }));
             clock.on_committed(at(13_000), &blank(id(1, 5)));
-            assert!(clock.needs_restart(at(13_000), Term(2)));
+            assert!(clock.outages.needs_restart(at(13_000), Term(2)));
             assert_eq!(clock.estimate(), None);
         }
     }

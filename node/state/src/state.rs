@@ -103,16 +103,11 @@ fn store_dir(data_dir: &Path) -> PathBuf {
 }
 
 impl<F: Fs + Clone> State<F> {
-    /// Makes the next [`State::open`] verify every byte.
-    ///
-    /// # Errors
-    /// The file system's errors.
-    pub fn distrust(fs: &F, data_dir: &Path) -> Result<(), StateError> {
-        Ok(raftery_store::distrust_store(fs, &store_dir(data_dir))?)
-    }
-
     /// Opens the state under `data_dir`, or creates an empty one. Everything in an opened state is
     /// durable. `cluster_version_max` is the highest cluster version that this node supports.
+    ///
+    /// The caller knows that the entries up to `durable_index` were durable. Damage in them is never taken for
+    /// incomplete writes, which are cut off.
     ///
     /// # Errors
     /// See [`StateError`].
@@ -121,25 +116,10 @@ impl<F: Fs + Clone> State<F> {
         data_dir: &Path,
         options: StoreOptions,
         cluster_version_max: ClusterVersion,
-    ) -> Result<Self, StateError> {
-        Self::open_reaching(fs, data_dir, options, cluster_version_max, 0)
-    }
-
-    /// Like [`State::open`], with the check of [`Store::open_reaching`].
-    ///
-    /// # Errors
-    /// See [`StateError`].
-    pub fn open_reaching(
-        fs: F,
-        data_dir: &Path,
-        options: StoreOptions,
-        cluster_version_max: ClusterVersion,
         durable_index: u64,
     ) -> Result<Self, StateError> {
         let dir = store_dir(data_dir);
-        if let Some((store, opened)) =
-            Store::open_reaching(fs.clone(), &dir, options, durable_index)?
-        {
+        if let Some((store, opened)) = Store::open(fs.clone(), &dir, options, durable_index)? {
             let mut state = Self {
                 store,
                 cluster: recover_cluster_state(&opened, cluster_version_max)?,

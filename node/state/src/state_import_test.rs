@@ -35,6 +35,7 @@ impl Member {
             Path::new("/data"),
             options,
             ClusterVersion::HIGHEST,
+            0,
         );
         Self {
             fs,

@@ -33,7 +33,7 @@ pub(super) fn entry(index: u64, command: &Command) -> Entry {
 
 fn open(data_dir: &Path) -> State<RealFs> {
     let options = StoreOptions::default();
-    State::open(RealFs, data_dir, options, ClusterVersion::HIGHEST).unwrap()
+    State::open(RealFs, data_dir, options, ClusterVersion::HIGHEST, 0).unwrap()
 }
 
 /// A state in a temporary directory.
@@ -170,7 +170,7 @@ fn a_node_refuses_a_cluster_version_that_it_does_not_support() {
     state.store.sync_point().run().map(drop).unwrap();
     drop(state);
     let options = StoreOptions::default();
-    let open = |supported| State::open(RealFs, dir.path(), options, supported);
+    let open = |supported| State::open(RealFs, dir.path(), options, supported, 0);
     assert_refused(open(ClusterVersion::HIGHEST));
 
     let mut newer = open(next).unwrap();
@@ -198,7 +198,7 @@ fn values_are_packed_from_their_cluster_version_on_also_after_a_start() {
         state.store.flush().unwrap();
         state.store.written_bytes() - before < 8_000
     };
-    for (index, version) in [(1, ClusterVersion::IDLES), (3, ClusterVersion::PACKS)] {
+    for (index, version) in [(1, ClusterVersion(6)), (3, ClusterVersion::PACKS)] {
         let raise = entry(index, &Command::SetClusterVersion { version });
         state.apply(&raise, FULL_OPTIONS).unwrap();
         assert_eq!(

@@ -12,10 +12,8 @@ use crate::cluster_version::ClusterVersion;
 use crate::leader_work::highest_common_version;
 use crate::members::Members;
 
-/// The trial period if none is set. It holds only the versions above [`HIGHEST_WITHOUT_DEFAULT_TRIAL`].
+/// The trial period if none is set.
 const TRIAL_DEFAULT: Duration = Duration::from_hours(24);
-/// Releases up to this version rose at once, and users who set no trial period rely on that.
-const HIGHEST_WITHOUT_DEFAULT_TRIAL: ClusterVersion = ClusterVersion::STAGES;
 /// The highest version that the first log of a new cluster can contain.
 const HIGHEST_AT_BOOTSTRAP: ClusterVersion = ClusterVersion::USERS;
 const SAVE_PERIOD_MIN: Duration = Duration::from_millis(250);
@@ -79,11 +77,13 @@ impl TrialClock {
             Duration::MAX => None,
             period => Some(period.saturating_sub(self.has_run)),
         };
-        let without_trial = match period {
-            Some(_) => ClusterVersion::FIRST,
-            None => HIGHEST_WITHOUT_DEFAULT_TRIAL,
-        };
-        VersionConsent::new(self.highest, without_trial, remaining, self.is_new)
+        VersionConsent {
+            highest: self.highest,
+            // No release below this version can be rolled back to.
+            without_trial: ClusterVersion::OLDEST_PEER,
+            remaining,
+            is_new: self.is_new,
+        }
     }
 
     /// Returns the text that is stored.
@@ -106,7 +106,6 @@ impl TrialClock {
 
 /// The cluster versions that a member supports, and when it consents to them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct VersionConsent {
     /// The highest version that it supports.
     pub highest: ClusterVersion,
@@ -119,26 +118,15 @@ pub struct VersionConsent {
 }
 
 impl VersionConsent {
-    /// See the fields.
-    #[must_use]
-    pub fn new(
-        highest: ClusterVersion,
-        without_trial: ClusterVersion,
-        remaining: Option<Duration>,
-        is_new: bool,
-    ) -> Self {
-        Self {
-            highest,
-            without_trial,
-            remaining,
-            is_new,
-        }
-    }
-
     /// Returns the consent of a member whose build knows no trial.
     #[must_use]
     pub fn at_once(highest: ClusterVersion) -> Self {
-        Self::new(highest, highest, Some(Duration::ZERO), false)
+        Self {
+            highest,
+            without_trial: highest,
+            remaining: Some(Duration::ZERO),
+            is_new: false,
+        }
     }
 
     /// Returns the consent after the member has run for this much longer.
@@ -160,7 +148,6 @@ impl VersionConsent {
 
 /// What the consent of all members means for the cluster version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct VersionPlan {
     /// The higher version that the leader proposes now.
     pub raise_to: Option<ClusterVersion>,
@@ -170,7 +157,6 @@ pub struct VersionPlan {
 
 /// An open trial.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Trial {
     /// The versions above this one are withheld.
     pub held_at: ClusterVersion,

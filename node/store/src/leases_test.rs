@@ -124,7 +124,7 @@ fn a_revocation_survives_a_restart_with_what_else_its_entry_changed() {
     store.sync();
     let TestStore { fs, store } = store;
     drop(store);
-    let (reopened, opened) = Store::open(fs.clone(), dir(), OPTIONS).unwrap().unwrap();
+    let (reopened, opened) = Store::open(fs.clone(), dir(), OPTIONS, 0).unwrap().unwrap();
     assert_eq!(opened.later.last().unwrap().1, "revoked");
     let mut store = TestStore {
         fs,

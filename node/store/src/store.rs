@@ -84,7 +84,7 @@ impl<F: Fs> Store<F> {
             });
         }
         files::create_store_files(&fs, dir, checkpoint)?;
-        let opened = Self::open(fs, dir, options)?;
+        let opened = Self::open(fs, dir, options, 0)?;
         let (store, _) = opened.expect("the manifest was just written");
         Ok(store)
     }
@@ -92,24 +92,15 @@ impl<F: Fs> Store<F> {
     /// Opens the store in `dir`. Returns `None` if no store exists. Everything returned is durable.
     /// Then call [`Store::set_leases`].
     ///
+    /// The caller knows that the entries up to `durable_index` were durable. Damage in them is never taken for
+    /// incomplete writes, which are cut off.
+    ///
     /// # Errors
     /// [`StoreIoError::Damaged`] if durable data is missing or damaged; no file is changed then.
     /// Damage within a segment that has an outline is left to reads and to [`Store::next_scrub`].
     /// One flipped bit in a frame is no error either, and shows in [`Store::damage`].
     /// [`StoreIoError::Unsupported`] if a newer version wrote the files. The file system's errors.
     pub fn open(
-        fs: F,
-        dir: &Path,
-        options: StoreOptions,
-    ) -> Result<Option<(Self, Opened)>, StoreIoError> {
-        Self::open_reaching(fs, dir, options, 0)
-    }
-
-    /// Like [`Store::open`], for a caller who knows that the entries up to `durable_index` were durable.
-    ///
-    /// # Errors
-    /// The same. Damage in those entries is never taken for incomplete writes, which are cut off.
-    pub fn open_reaching(
         fs: F,
         dir: &Path,
         options: StoreOptions,

@@ -63,7 +63,7 @@ impl TestStore {
     /// Simulates a power failure, then opens the store again. The caller sets the leases.
     pub(crate) fn crash(&mut self, rng: &mut fastrand::Rng) {
         self.fs.crash_at_random(rng);
-        let opened = Store::open(self.fs.clone(), dir(), OPTIONS).unwrap();
+        let opened = Store::open(self.fs.clone(), dir(), OPTIONS, 0).unwrap();
         (self.store, _) = opened.expect("the store exists");
     }
 

@@ -106,7 +106,7 @@ impl Fixture {
     fn compare(mut self, shape: &str) {
         self.store.on_synced(self.store.sync_point().run().unwrap());
         compare(self.store, shape);
-        let opened = Store::open(self.fs.clone(), Path::new("/store"), OPTIONS);
+        let opened = Store::open(self.fs.clone(), Path::new("/store"), OPTIONS, 0);
         compare(opened.unwrap().unwrap().0, &format!("{shape}, reopened"));
     }
 }

@@ -89,7 +89,12 @@ fn a_large_delete_and_its_aftermath_need_little_memory() {
         unflushed
     });
     drop(store);
-    let open = || Store::open(RealFs, dir.path(), OPTIONS).unwrap().unwrap().0;
+    let open = || {
+        Store::open(RealFs, dir.path(), OPTIONS, 0)
+            .unwrap()
+            .unwrap()
+            .0
+    };
     let mut store = bounded("start", open);
     assert_eq!(store.live_keys(), 0);
     assert_eq!(bounded("hash", || hash(&store)), unflushed);

@@ -22,7 +22,6 @@ use crate::types::{RecoveredState, WalIdentity};
 
 /// The intact entries after a given one.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct LogTail {
     /// A log that begins after the given entry. It has a `repair_until` if later entries are lost. Otherwise it equals
     /// the undamaged log, cut at that entry.

@@ -493,7 +493,7 @@ pub(crate) fn bootstrap_log(members: impl Iterator<Item = (MemberId, Bytes)>) ->
 /// Opens the member's state, or creates an empty one.
 pub(crate) fn open_state(fs: &MemFs, log_base: u64) -> Result<State<MemFs>, StateError> {
     let data_dir = Path::new(DATA_DIR);
-    State::open_reaching(
+    State::open(
         fs.clone(),
         data_dir,
         STORE_OPTIONS,

@@ -95,7 +95,6 @@ impl<C: Clients> Node<C> {
     ) -> Vec<Effect<C>> {
         let facts = Facts {
             wall_clock_ms,
-            cluster_version: self.state.cluster.settings.cluster_version,
             first_lease_deadline_ms: self.state.cluster.leases.first_deadline_ms(),
             is_receiving_snapshot,
         };

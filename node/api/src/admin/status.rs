@@ -26,7 +26,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
         version: VERSION.to_owned(),
         ..Default::default()
     };
-    if let Some(moved) = handle.moved() {
+    if let Some(moved) = handle.membership().moved() {
         return moved_response(handle, moved, response);
     }
     let Some(raft) = handle.current_status().await else {
@@ -37,6 +37,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.lineage = handle.lineage();
     response.member_id = raft.id.0;
     response.import = handle
+        .imports()
         .import_progress()
         .await
         .map(|progress| pb::ImportStatus {
@@ -45,7 +46,7 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
             total_bytes: progress.total_bytes,
         });
     response.open = handle.is_open();
-    response.ended_lineages = handle.ended_lineages();
+    response.ended_lineages = handle.membership().ended_lineages();
     response.role = encode_role(raft.role).into();
     response.leader_id = raft.leader.map_or(0, |leader| leader.0);
     response.term = raft.term.0;
@@ -57,12 +58,12 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.base_index = raft.base.index.0;
     // Callers plan with the members and pass the index back with their change. So both must describe
     // the same configuration, even if a newer one is committed already.
-    let (membership, records) = handle.applied_membership().await;
+    let (membership, records) = handle.view().applied_membership().await;
     response.joint = membership.is_joint();
     response.config_index = membership.index.0;
     response.members_may_be_stale =
         !raft.has_committed_in_term || membership.index < raft.membership.index;
-    let ledger = handle.ledger_status().await;
+    let ledger = handle.view().ledger_status().await;
     response.members = encode_members(handle, &raft, &membership, records, &ledger);
     response.removed_ids = membership.removed.iter().map(|id| id.0).collect();
     response.cluster_config = Some(handle.scoring().await.into());
@@ -70,29 +71,29 @@ pub(super) async fn status_response(handle: &Handle) -> pb::StatusResponse {
     response.quarantined = quarantine::describe(handle.divergence(), raft.id);
     response.withheld_vote = handle.withheld_vote().unwrap_or_default();
     response.repairing = raft.repairing;
-    response.db_bytes = handle.db_bytes();
+    response.db_bytes = handle.view().db_bytes();
     response.quota_bytes = handle.quota_bytes();
-    response.compacted_for_quota = handle.compacted_for_quota();
+    response.compacted_for_quota = handle.view().compacted_for_quota();
     let usage = handle.prefix_quotas(FULLEST_PREFIXES).await.ok();
     response.prefix_quotas = usage.map(|usage| quotas::report(handle, usage));
-    let memory = handle.stored_memory();
+    let memory = handle.view().stored_memory();
     response.memory_pressure = memory.is_nearly_full.then_some(pb::MemoryPressure {
         limit_bytes: memory.limit_bytes,
         is_full: memory.is_full,
     });
     response.alarms = encode_alarms(&handle.alarms());
-    response.disk = encode_disk(handle.volume(), handle.lacks_disk_space());
-    response.store_file_bytes = handle.store_file_bytes();
+    response.disk = encode_disk(handle.view().volume(), handle.view().lacks_disk_space());
+    response.store_file_bytes = handle.view().store_file_bytes();
     response.behind = handle.availability() == Availability::Behind;
     let shedding = handle.shedding().filter(|_| handle.divergence().is_none());
     response.shedding = shedding.map(encode_shedding);
     response.comparison = Some(encode_comparison(handle.comparison()));
-    response.cluster_version = handle.cluster_version().0;
+    response.cluster_version = handle.view().cluster_version().0;
     response.versions = Some(handle.versions());
     response.auth = Some(auth_status(&handle.auth()));
-    let supported = handle.cluster_version_of(raft.id);
+    let supported = handle.view().cluster_version_of(raft.id);
     response.cluster_version_max = supported.map_or(0, |supported| supported.0);
-    let export = handle.export_status();
+    let export = handle.view().export_status();
     response.ledger = Some(pb::LedgerStatus {
         mongodb: ledger.mongodb,
         last_index: ledger.last_index,
@@ -264,7 +265,12 @@ fn encode_members(
     records: Members,
     ledger: &LedgerStatus,
 ) -> Vec<pb::Member> {
-    let progress: BTreeMap<_, _> = handle.progress().into_iter().map(|p| (p.id, p)).collect();
+    let progress: BTreeMap<_, _> = handle
+        .view()
+        .progress()
+        .into_iter()
+        .map(|p| (p.id, p))
+        .collect();
     let member = |(id, record): (MemberId, MemberRecord)| {
         let (score, verdict) = ledger.scores.get(&id.0).cloned().unwrap_or_default();
         let mut member = pb::Member {
@@ -276,7 +282,7 @@ fn encode_members(
             ..encode_record(id, record, membership)
         };
         if raft.role == RoleKind::Leader {
-            let highest = handle.cluster_version_of(id);
+            let highest = handle.view().cluster_version_of(id);
             member.cluster_version_max = highest.map_or(0, |highest| highest.0);
         }
         if raft.role == RoleKind::Leader && id == raft.id {

@@ -41,9 +41,9 @@ impl ClusterService {
     /// change is applied here. If that fails, the list may be old: the change itself has succeeded, so
     /// the request must not fail.
     async fn members_after_change(&self) -> Vec<pb::Member> {
-        let overview = self.handle.overview().await.or_else(|error| {
+        let overview = self.handle.view().overview().await.or_else(|error| {
             tracing::debug!(%error, "membership change not applied here yet; the response may list old members");
-            self.handle.local_overview()
+            self.handle.view().local_overview()
         });
         overview.map(proto_members).unwrap_or_default()
     }
@@ -110,10 +110,10 @@ impl Cluster for ClusterService {
             promote_when_ready: !request.is_learner,
             ..MemberRecord::default()
         };
-        let id = self.random_member_id(&self.handle.local_overview()?.members)?;
+        let id = self.random_member_id(&self.handle.view().local_overview()?.members)?;
         let member = proto_member(id, record.clone(), request.is_learner);
         let change = MembershipChange::AddLearner { id, record };
-        self.handle.change_membership(change).await?;
+        self.handle.membership().change_membership(change).await?;
         let mut members = self.members_after_change().await;
         // The answer must contain the new member, even if the change isn't applied here yet: scripts build
         // its --initial-cluster from the list.
@@ -136,6 +136,7 @@ impl Cluster for ClusterService {
         self.check_change_allowed()?;
         let id = MemberId(request.into_inner().id);
         self.handle
+            .membership()
             .change_membership(MembershipChange::Remove { id })
             .await?;
         let mut members = self.members_after_change().await;
@@ -155,6 +156,7 @@ impl Cluster for ClusterService {
         let request = request.into_inner();
         let urls = parse_peer_urls(&request.peer_ur_ls)?;
         self.handle
+            .membership()
             .update_member(MemberId(request.id), urls)
             .await?;
         let members = self.members_after_change().await;
@@ -170,8 +172,8 @@ impl Cluster for ClusterService {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let members = proto_members(match request.into_inner().linearizable {
-            true => self.handle.overview().await?,
-            false => self.handle.local_overview()?,
+            true => self.handle.view().overview().await?,
+            false => self.handle.view().local_overview()?,
         });
         Ok(Response::new(pb::MemberListResponse {
             header: Some(self.header()),
@@ -187,6 +189,7 @@ impl Cluster for ClusterService {
         self.check_change_allowed()?;
         let id = MemberId(request.into_inner().id);
         self.handle
+            .membership()
             .change_membership(MembershipChange::Promote { id })
             .await?;
         let members = self.members_after_change().await;

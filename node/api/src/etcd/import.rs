@@ -88,12 +88,18 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
     let source = import_source(source);
     let table = |users| user_table::from_etcd(users).map_err(RequestError::from);
     let progress = match step {
-        Step::Begin(pb::Begin {}) => handle.import(ImportStep::Begin(source)).await,
-        Step::BeginWithUsers(users) => handle.begin_import_with(source, &table(users)?).await,
+        Step::Begin(pb::Begin {}) => handle.imports().import(ImportStep::Begin(source)).await,
+        Step::BeginWithUsers(users) => {
+            handle
+                .imports()
+                .begin_import_with(source, &table(users)?)
+                .await
+        }
         Step::Records(pb::Records { after, records }) => {
             let after = after.map(|at| (at.revision, at.sub));
             let writes = records.into_iter().map(write).collect();
             handle
+                .imports()
                 .import(ImportStep::Writes {
                     source,
                     after,
@@ -101,18 +107,22 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
                 })
                 .await
         }
-        Step::Stage(stage) => return handle.stage(stage).await,
+        Step::Stage(stage) => return handle.imports().stage(stage).await,
         Step::Adopt(pb::Adopt {}) => {
-            handle.adopt(source).await?;
-            handle.import(ImportStep::Begin(source)).await
+            handle.imports().adopt(source).await?;
+            handle.imports().import(ImportStep::Begin(source)).await
         }
         Step::Leases(pb::Leases { leases }) => {
             let leases = leases.into_iter().map(lease).collect();
-            handle.import(ImportStep::Leases { source, leases }).await
+            handle
+                .imports()
+                .import(ImportStep::Leases { source, leases })
+                .await
         }
         Step::Finish(pb::Finish {}) => {
             let missing_leases = Vec::new();
             handle
+                .imports()
                 .import(ImportStep::Finish {
                     source,
                     missing_leases,
@@ -121,7 +131,10 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
         }
         Step::FinishWithUsers(users) => {
             let (users, key) = (table(users)?, random_token_key()?);
-            handle.finish_import_with(source, users, key).await
+            handle
+                .imports()
+                .finish_import_with(source, users, key)
+                .await
         }
     }?;
     Ok(pb::Progress {
@@ -131,7 +144,7 @@ pub async fn import_step(handle: Handle, request: pb::StepRequest) -> Result<pb:
         done_bytes: progress.done_bytes,
         total_bytes: progress.total_bytes,
         is_finished: progress.is_finished,
-        exceeds_quota: progress.is_finished && handle.import_exceeds_quota(source),
+        exceeds_quota: progress.is_finished && handle.imports().import_exceeds_quota(source),
         revision: handle.header().revision,
         ..pb::Progress::default()
     })

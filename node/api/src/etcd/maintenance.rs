@@ -38,7 +38,7 @@ impl MaintenanceService {
         };
         let is_raised = match request.action() {
             AlarmAction::Get => {
-                let mut alarms = self.handle.overview().await?.alarms.active();
+                let mut alarms = self.handle.view().overview().await?.alarms.active();
                 alarms.retain(|alarm| kind.is_none_or(|kind| alarm.kind == kind));
                 return Ok(alarms);
             }
@@ -107,7 +107,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let header = self.handle.header();
         // Never 0, since etcdctl divides by this number.
-        let db_bytes = i64::try_from(self.handle.db_bytes())
+        let db_bytes = i64::try_from(self.handle.view().db_bytes())
             .unwrap_or(i64::MAX)
             .max(1);
         let mut response = pb::StatusResponse {
@@ -229,7 +229,10 @@ impl Maintenance for MaintenanceService {
             .into());
         }
         if target != raft.id {
-            self.handle.transfer_leader(Some(target)).await?;
+            self.handle
+                .membership()
+                .transfer_leader(Some(target))
+                .await?;
         }
         // etcd leaves the header out here, too.
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))

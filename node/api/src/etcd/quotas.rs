@@ -101,7 +101,7 @@ pub(crate) fn report(handle: &Handle, found: Vec<QuotaUsage>) -> pb::Report {
         prefix_count: usage.prefix_count,
     };
     pb::Report {
-        is_enabled: handle.cluster_version() >= ClusterVersion::PREFIX_QUOTAS,
+        is_enabled: handle.view().cluster_version() >= ClusterVersion::PREFIX_QUOTAS,
         rules: found.into_iter().map(rule_usage).collect(),
         is_compaction_undecided: handle.is_compaction_undecided(),
     }

@@ -46,7 +46,7 @@ fn read_versions(page: &Metrics, handle: &Handle) {
     ] {
         page.labelled::<Gauge>(name, help, &[label]).set(1);
     }
-    let version = if handle.status().is_some() { handle.cluster_version().0 } else { 0 };
+    let version = if handle.status().is_some() { handle.view().cluster_version().0 } else { 0 };
     page.set("raftery_cluster_version", "The cluster version: which kinds of log entries and scoring rules are in use", version);
     page.set("raftery_upgrade_trial_seconds", "How long this member has run a release that supports a higher cluster version than the present one, else 0", handle.time_in_trial().as_secs());
 }
@@ -78,13 +78,13 @@ fn read_raft(page: &Metrics, handle: &Handle) {
 
 #[rustfmt::skip]
 async fn read_store(page: &Metrics, handle: &Handle) {
-    let store = handle.store_status().await;
-    page.set("etcd_mvcc_db_total_size_in_bytes", "Bytes of keys and values with their history", handle.db_bytes());
-    page.set("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of keys and values with their history; equals the total size, because no defragmentation is needed", handle.db_bytes());
+    let store = handle.view().store_status().await;
+    page.set("etcd_mvcc_db_total_size_in_bytes", "Bytes of keys and values with their history", handle.view().db_bytes());
+    page.set("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of keys and values with their history; equals the total size, because no defragmentation is needed", handle.view().db_bytes());
     page.set("etcd_server_quota_backend_bytes", "Bytes of keys and values at which puts are refused", handle.quota_bytes());
     page.set("raftery_store_live_bytes", "Bytes of keys and values that no compaction can free", store.live_bytes);
-    page.set("raftery_store_file_bytes", "Size of the store's files, including records that wait to be reclaimed", handle.store_file_bytes());
-    let memory = handle.stored_memory();
+    page.set("raftery_store_file_bytes", "Size of the store's files, including records that wait to be reclaimed", handle.view().store_file_bytes());
+    let memory = handle.view().stored_memory();
     page.set("raftery_stored_memory_bytes", "Memory of the index, the leases and the users", memory.bytes);
     page.set("raftery_stored_memory_live_bytes", "Stored memory that no compaction can free", memory.live_bytes);
     page.set("raftery_stored_memory_max_bytes", "Stored memory at which new keys are refused; 0 if no voter has a memory limit", memory.bytes_max);
@@ -96,9 +96,9 @@ async fn read_store(page: &Metrics, handle: &Handle) {
     page.add("etcd_mvcc_delete", "Number of deletes that this member has applied", store.operations.deletes);
     page.add("etcd_mvcc_txn", "Number of applied writes with more than one operation", store.operations.txns);
     page.add("etcd_mvcc_range", "Number of reads that this member has executed", store.operations.ranges + handle.reads().get());
-    page.set("raftery_leases", "The leases that exist; a cluster may have 1,000,000", handle.lease_count());
+    page.set("raftery_leases", "The leases that exist; a cluster may have 1,000,000", handle.view().lease_count());
     page.set("etcd_debugging_auth_revision", "The revision of users and roles", handle.with_auth(|auth| auth.revision()));
-    if let Some(volume) = handle.volume() {
+    if let Some(volume) = handle.view().volume() {
         page.set("raftery_volume_size_bytes", "Size of the file system with the data directory", volume.total_bytes);
         page.set("raftery_volume_free_bytes", "Free space in the file system with the data directory", volume.free_bytes);
     }
@@ -119,7 +119,7 @@ async fn read_prefix_quotas(page: &Metrics, handle: &Handle) {
 
 #[rustfmt::skip]
 async fn read_ledger(page: &Metrics, handle: &Handle) {
-    let ledger = handle.ledger_status().await;
+    let ledger = handle.view().ledger_status().await;
     let score = ledger.scores.get(&handle.header().member_id).map(|(score, _)| score);
     page.set("raftery_score", "This member's score, from -1000 to 1000: its long-term behaviour", score.map_or(0, |score| score.slow()));
     page.set("raftery_fast_score", "This member's slowness, from 1 to 100: how slow it is at present", score.map_or(0, |score| score.fast()));

@@ -31,7 +31,7 @@ pub(crate) enum CannotServe {
 
 /// Checks whether this node can serve clients, without asking other members.
 pub(crate) fn can_serve(handle: &Handle) -> Result<(), CannotServe> {
-    if handle.is_importing() {
+    if handle.imports().is_importing() {
         return Err(CannotServe::Importing);
     }
     takes_part(handle)
@@ -43,7 +43,7 @@ pub(super) fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
         return Err(CannotServe::Stuck);
     }
     let raft = handle.status().ok_or_else(|| no_member(handle))?;
-    if !handle.is_importing() && !handle.is_open() {
+    if !handle.imports().is_importing() && !handle.is_open() {
         return Err(CannotServe::NotOpen);
     }
     match handle.availability() {
@@ -57,13 +57,13 @@ pub(super) fn takes_part(handle: &Handle) -> Result<(), CannotServe> {
 
 /// Returns why the node runs no member.
 pub(super) fn no_member(handle: &Handle) -> CannotServe {
-    (handle.moved()).map_or(CannotServe::Blank, |_| CannotServe::Moved)
+    (handle.membership().moved()).map_or(CannotServe::Blank, |_| CannotServe::Moved)
 }
 
 /// Confirms with a quorum that a linearizable read is possible. Otherwise returns the reason as text for
 /// users.
 pub(super) async fn linearizable_read(handle: &Handle) -> Result<(), String> {
-    let limit = handle.health_read_timeout();
+    let limit = handle.view().health_read_timeout();
     match tokio::time::timeout(limit, handle.linearizable_barrier()).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),

@@ -79,11 +79,15 @@ impl BootstrapInfo {
         caller: &proto::GetBootstrapInfoRequest,
         running: Option<&Arc<RunningMember>>,
     ) -> Result<proto::GetBootstrapInfoResponse, Status> {
+        if !caller.keeps_agreements {
+            // With this disk's incarnation, it could bootstrap a cluster of all members while a majority bootstraps another.
+            let why =
+                "the caller runs a release before 0.11.0; use the same release on all members";
+            return Err(Status::unavailable(why));
+        }
         let mut answer = self.own.borrow().clone();
         let Some(running) = running else {
-            // With this disk's incarnation, a caller of an earlier release could found a cluster of all
-            // members while a majority founds another one.
-            return if answer.founding.is_some() && caller.keeps_agreements {
+            return if answer.founding.is_some() {
                 Ok(answer)
             } else {
                 Err(Status::unavailable("this node has no identity yet"))
@@ -97,12 +101,7 @@ impl BootstrapInfo {
         if state.cluster.members.is_empty() || state.applied().index < running.raft_status().commit
         {
             // The caller must learn that the cluster exists. It finds out the rest when it asks to join.
-            return if caller.keeps_agreements {
-                Ok(answer)
-            } else {
-                let why = "this member is still applying its log after a start";
-                Err(Status::unavailable(why))
-            };
+            return Ok(answer);
         }
         let mut records = state.cluster.members.values();
         let caller = records.find(|record| {

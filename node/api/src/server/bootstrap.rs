@@ -19,10 +19,10 @@ pub(crate) fn is_under_way(handle: &Handle) -> bool {
     }
     let config = handle.config();
     let expects_import =
-        config.import.is_awaited || config.import.file.is_some() || handle.is_importing();
+        config.import.is_awaited || config.import.file.is_some() || handle.imports().is_importing();
     matches!(config.start, ClusterStart::Static { .. })
         && !expects_import
-        && handle.moved().is_none()
+        && handle.membership().moved().is_none()
 }
 
 /// Completes when clients need not wait any longer. Only their own deadlines limit that.

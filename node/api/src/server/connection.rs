@@ -12,7 +12,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use raftery_config::NodeConfig;
-use raftery_replica::handle::Handle;
 use raftery_replica::pool::Held;
 use raftery_tls::Remote;
 use tokio_util::either::Either;
@@ -279,7 +278,7 @@ impl<S: Services> Server<S> {
             let round_trip = self
                 .services
                 .client_handle()
-                .map(Handle::longest_round_trip);
+                .map(|it| it.view().longest_round_trip());
             SHUTDOWN_GRACE_PERIOD + round_trip.unwrap_or_default() * 4
         } else {
             DISTRUST_GRACE_PERIOD

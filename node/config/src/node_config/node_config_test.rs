@@ -430,15 +430,3 @@ fn a_log_file_is_rotated_only_if_switched_on() {
     };
     assert_eq!(config.log.rotation, Some(rotation));
 }
-
-#[test]
-fn an_admin_token_is_ignored_without_opening_the_admin_port() {
-    let options = Options {
-        listen_admin_urls: "http://0.0.0.0:2382,http://[::]:2382".parse().ok(),
-        admin_token_file: Some("token".into()),
-        ..Options::default()
-    };
-    let config = NodeConfig::from_options(options).unwrap();
-    assert_eq!(config.listen_admin_urls, [ListenUrl::localhost(2382)]);
-    assert!(config.warnings[0].starts_with("--admin-token-file is ignored"));
-}

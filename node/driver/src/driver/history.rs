@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use raftery_raft::{Instant, LogId, MemberId, MessageBody, Payload, PeerMessage, StepError, Term};
+use raftery_raft::{Instant, LogId, MemberId, MessageBody, PeerMessage, StepError, Term};
+use raftery_state::Leadership;
 use raftery_state::command::{self, Command, NO_CLIENT};
-use raftery_state::{ClusterVersion, Leadership};
 use tracing::{debug, error, warn};
 
 use super::Driver;
@@ -16,7 +16,7 @@ use crate::effect::Effect;
 #[derive(Debug)]
 pub(super) struct Trust {
     /// The command with which this process marks the terms that it leads.
-    mark: bytes::Bytes,
+    pub(super) mark: bytes::Bytes,
     /// The leaders whose uncommitted entries have contradicted this member's committed ones, with their last such term.
     contradicted_by: BTreeMap<MemberId, Term>,
     pub(super) divergence: Option<Divergence>,
@@ -90,25 +90,6 @@ impl<C: Clients> Driver<C> {
         self.raft.withdraw(now);
     }
 
-    pub(super) fn allow_marks(&mut self) {
-        if self.settings.cluster_version >= ClusterVersion::MARKS_LEADERSHIPS {
-            self.raft.set_first_entry(self.trust.mark.clone());
-        }
-    }
-
-    /// Follows the marks in the log, and adds one if this leader was elected before the cluster version allowed that.
-    pub(super) fn update_marks(&mut self, now: Instant) {
-        self.work.marks.update(&self.raft);
-        if self.settings.cluster_version >= ClusterVersion::MARKS_LEADERSHIPS
-            && self.raft.last_id_if_leader().is_some()
-            && !self.work.marks.is_last_term_marked()
-        {
-            // After an error, the next turn tries again.
-            let _ = (self.raft).propose(now, Payload::Data(self.trust.mark.clone()));
-            self.work.marks.update(&self.raft);
-        }
-    }
-
     /// Passes a message to Raft, unless it belongs to another history.
     pub(super) fn receive(
         &mut self,
@@ -122,7 +103,9 @@ impl<C: Clients> Driver<C> {
         );
         // A leader that was heard in this turn ends the wait, too.
         let is_waiting = !self.update_vote_floor(now);
-        if self.trust.divergence.is_some() || (is_candidate && is_waiting) {
+        // A member that has learned of its removal in this turn would ignore entries that it has acknowledged.
+        let is_removed = self.raft.membership().removed.contains(&self.work.me);
+        if self.trust.divergence.is_some() || (is_candidate && (is_waiting || is_removed)) {
             return Ok(());
         }
         if message.to == self.work.me && !self.fits_history(now, &message, proof, is_candidate) {

@@ -349,7 +349,6 @@ impl<C: Clients> Driver<C> {
         }
         let before = self.raft.last_index();
         let demand = ClockDemand {
-            version: facts.cluster_version,
             first_deadline_ms: facts.first_lease_deadline_ms,
             is_calm: self.work.behaviour.is_calm(),
         };

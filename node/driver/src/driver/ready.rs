@@ -90,8 +90,6 @@ pub(super) struct Work<C: Clients> {
     pub(super) is_removed: bool,
     pub(super) is_rolled_back: bool,
     pub(super) takes_shortcuts: bool,
-    /// Whether the cluster version also allows those for followers.
-    pub(super) trusts_followers: bool,
     /// Whether this member and any other voter are a majority.
     is_one_of_three: bool,
     /// Peers to which a snapshot is being sent.
@@ -129,7 +127,6 @@ impl<C: Clients> Work<C> {
             is_removed: false,
             is_rolled_back: false,
             takes_shortcuts: true,
-            trusts_followers: false,
             is_one_of_three: false,
             sending: BTreeSet::new(),
         }
@@ -197,10 +194,8 @@ impl<C: Clients> ReadyHandler for Work<C> {
     fn send(&mut self, message: PeerMessage) {
         let notice = self.behaviour.on_send(self.now, &message);
         let to = message.to;
-        let outgoing = match self.marks.stamp(&message.body) {
-            Some(stamp) => Outgoing::Stamped(message, notice, stamp),
-            None => Outgoing::Raft(message, notice),
-        };
+        let stamp = self.marks.stamp(&message.body);
+        let outgoing = Outgoing::Raft(message, notice, stamp);
         self.send_to(to, outgoing);
     }
 
@@ -237,7 +232,7 @@ impl<C: Clients> ReadyHandler for Work<C> {
         self.observe(Observed::Confirmed(grant));
         if let Some(took) = self.readers.on_confirmed(self.now, grant.id, grant.index) {
             // A write also travels between the leader and its nearest follower, which this read has not.
-            let has_shortcut = self.trusts_followers && self.is_one_of_three && !self.is_leader();
+            let has_shortcut = self.takes_shortcuts && self.is_one_of_three && !self.is_leader();
             self.admission
                 .on_round_trip(self.now, if has_shortcut { took * 2 } else { took });
         }

@@ -5,7 +5,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use raftery_raft::{Instant, LogIndex, MemberId, ReadShortcuts};
-use raftery_state::ClusterVersion;
 
 use super::Driver;
 use crate::clients::Clients;
@@ -37,7 +36,7 @@ impl Announcements {
 }
 
 impl<C: Clients> Driver<C> {
-    /// Lets batches and read rounds always wait for earlier ones, as in members before 0.10.0. For simulations.
+    /// Lets batches and read rounds always wait for earlier ones. Simulations compare the results.
     pub fn forgo_shortcuts(&mut self) {
         self.work.takes_shortcuts = false;
     }
@@ -45,18 +44,16 @@ impl<C: Clients> Driver<C> {
     pub(super) fn choose_read_shortcuts(&mut self, now: Instant) {
         self.read_rush
             .count(now, std::mem::take(&mut self.new_reads));
-        self.work.trusts_followers = self.work.takes_shortcuts
-            && self.settings.cluster_version >= ClusterVersion::TRUSTS_FOLLOWERS;
         let overlaps = self.work.takes_shortcuts && !self.read_rush.is_on(now);
         self.raft.set_read_shortcuts(ReadShortcuts {
             overlapping_rounds: if overlaps { OVERLAPPING_ROUNDS_MAX } else { 0 },
-            counts_questions: self.work.trusts_followers,
+            counts_questions: self.work.takes_shortcuts,
         });
     }
 
     /// Called when the command of `peer` has become the last entry of the log.
     pub(super) fn plan_announcement(&mut self, now: Instant, peer: MemberId) {
-        if self.work.trusts_followers
+        if self.work.takes_shortcuts
             && !self.group_commit.rush.is_on(now)
             && !self.announcements.too_near_or_far.contains(&peer)
         {

@@ -64,7 +64,6 @@ impl<C: Clients> Driver<C> {
     /// Called after a start, and when the applied settings have changed.
     pub fn on_settings_changed(&mut self, settings: Settings) {
         self.settings = settings;
-        self.allow_marks();
     }
 
     /// Called when the entries up to `durable` are durable in the store, whose snapshot would have `snapshot_bytes`.

@@ -12,14 +12,11 @@ const STAYS: MemberId = MemberId(0xf0);
 const LEAVES: MemberId = MemberId(0xf1);
 
 pub(super) fn roster(cluster: &str, names: &[(MemberId, &str)], removed: &[MemberId]) -> Roster {
-    let mut roster = Roster::default();
-    roster.cluster = (!cluster.is_empty()).then(|| cluster.to_owned());
-    roster.names = names
-        .iter()
-        .map(|(id, it)| (*id, (*it).to_owned()))
-        .collect();
-    roster.removed = removed.iter().copied().collect();
-    roster
+    Roster {
+        cluster: (!cluster.is_empty()).then(|| cluster.to_owned()),
+        names: (names.iter().map(|(id, it)| (*id, (*it).to_owned()))).collect(),
+        removed: removed.iter().copied().collect(),
+    }
 }
 
 fn both() -> Roster {

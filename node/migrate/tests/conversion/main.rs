@@ -43,7 +43,7 @@ fn open(fs: &MemFs) -> (RecoveredState, State<MemFs>) {
         WalOptions { segment_bytes },
     );
     let (dir, options) = (conversion().data_dir, StoreOptions::default());
-    let state = State::open(fs.clone(), dir, options, ClusterVersion::HIGHEST);
+    let state = State::open(fs.clone(), dir, options, ClusterVersion::HIGHEST, 0);
     (log.unwrap().unwrap().1, state.unwrap())
 }
 

@@ -125,6 +125,21 @@ fn a_removed_leader_steps_down_once_its_removal_is_committed() {
 }
 
 #[test]
+fn a_restarted_member_remembers_the_last_committed_change() {
+    let mut c = Cluster::new("B restarts without a leader.", &[A, B, C]);
+    c.run();
+    c.elect(A);
+    c.change(A, ConfChange::Remove { id: C }).expect("a voter");
+    c.run();
+    c.change(A, add(D)).expect("D is new");
+    c.run();
+    c.isolate(B);
+    c.crash(B);
+    c.restart(B);
+    assert_eq!(c.status(B).membership.voters, [A, B].into());
+}
+
+#[test]
 fn a_removed_follower_learns_of_it() {
     let title = "A follower is removed. The last append that it gets tells it so.";
     let mut c = Cluster::new(title, &[A, B, C]);

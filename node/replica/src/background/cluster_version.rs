@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::requests::DriverInput;
 use crate::running::RunningMember;
 
-/// A new cluster must not take writes at the first cluster version for long, because that can't detect a divergence.
+/// A new cluster should have all features from its first request on.
 /// So its members check more often after their start, for at most this many times.
 const FIRST_RAISE_PERIOD: Duration = Duration::from_millis(10);
 const FIRST_RAISE_CHECKS: usize = 1_000;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use raftery_state::QUICK_VISITS_MAX;
 use raftery_state::auth::{Auth, AuthChange, AuthError, Need};
 use raftery_state::command::{Command, Outcome};
-use raftery_state::{ClusterVersion, QUICK_VISITS_MAX};
 
 use super::Client;
 use crate::error::RequestError;
@@ -141,15 +141,6 @@ impl Client {
     pub async fn change_auth(&self, change: AuthChange) -> Result<Header, RequestError> {
         let running = self.handle().running_and_serving()?;
         self.authorize_keys(Need::Root).await?;
-        if self.handle().cluster_version() < ClusterVersion::USERS {
-            // No user can exist yet.
-            if matches!(change, AuthChange::Disable) {
-                return Ok(running.header());
-            }
-            self.handle().check_trial_allows(ClusterVersion::USERS)?;
-            let raised = self.handle().wait_for_version_with_users().await;
-            raised.map_err(|_| AuthError::OldMembers)?;
-        }
         let command = Command::Auth(change);
         match running.proposer.replicate_as(&self.login, &command).await? {
             (_, Outcome::Auth(changed)) => Ok(changed.map(|()| running.header())?),

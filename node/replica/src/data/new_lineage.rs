@@ -9,7 +9,7 @@ use raftery_config::{FORCED_LINEAGE_FILE, NodeConfig};
 use raftery_fs::{Fs, RealFs, small};
 use raftery_raft::{Entry, HardState, LogId, MemberId, Membership, Payload};
 use raftery_state::command::{self, Command, NO_CLIENT};
-use raftery_state::{ClusterVersion, CommandError, StateError};
+use raftery_state::{CommandError, StateError};
 use raftery_wal::{RecoveredState, Wal, continue_alone};
 use tracing::warn;
 
@@ -68,7 +68,10 @@ pub(crate) fn begin_lineage_if_forced(
     let lineage = random_recovered_lineage()?;
     let me = recovered.identity.member_id;
     let alone = continue_alone(recovered, lineage, membership).ok_or(StartError::NotMember(me))?;
-    let ending = ending_commands(config, present, bump);
+    let ending = vec![Command::EndLineage {
+        lineage: present,
+        bump,
+    }];
     let contents = append_committed(alone, ending).map_err(StateError::from)?;
     note_forced_lineage(config, lineage)?;
     let wal = wal.replace(&contents).map_err(StartError::Wal)?;
@@ -107,22 +110,6 @@ pub(crate) fn address_commands(config: &NodeConfig, MemberId(id): MemberId) -> V
             name: config.name.clone(),
             client_urls: config.advertise_client_urls.clone(),
         },
-    ]
-}
-
-/// Returns the commands that end `lineage` and raise the revision. No other member is left that could lack
-/// their cluster version.
-pub(crate) fn ending_commands(config: &NodeConfig, lineage: u64, bump: u64) -> Vec<Command> {
-    let version = ClusterVersion::IMPORTS;
-    if config
-        .cluster_version_max
-        .is_some_and(|max| max < version.0)
-    {
-        return Vec::new();
-    }
-    vec![
-        Command::SetClusterVersion { version },
-        Command::EndLineage { lineage, bump },
     ]
 }
 

@@ -16,13 +16,14 @@ use std::path::{Path, PathBuf};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{Fs, RealFs, path_error, small};
 use raftery_raft::MemberId;
+use raftery_state::command::Command;
 use raftery_state::{ApplyOptions, StateError};
 use raftery_wal::{RecoveredState, Wal, continue_alone};
 use tracing::{error, warn};
 
 use crate::data::identity::random_recovered_lineage;
 use crate::data::last_recovery;
-use crate::data::new_lineage::{address_commands, append_committed, ending_commands};
+use crate::data::new_lineage::{address_commands, append_committed};
 use crate::data::reserve::release_reserve;
 use crate::data::state_lock::State;
 use crate::data::volume::wal_dir;
@@ -110,7 +111,8 @@ pub(crate) fn recover_if_requested(
         let mut commands = address_commands(config, log.identity.member_id);
         // The original of a copy goes on, so only a request with a bump ends the lineage.
         if let Ok(bump) = bump.try_into().map(u64::from_le_bytes) {
-            commands.extend(ending_commands(config, log.identity.lineage, bump));
+            let lineage = log.identity.lineage;
+            commands.push(Command::EndLineage { lineage, bump });
         }
         let lineage = random_recovered_lineage()?;
         match continue_alone(log.clone(), lineage, state.cluster.membership.clone()) {

@@ -68,19 +68,6 @@ pub fn salvage(
     data_dir: &Path,
     wal_dir: Option<&Path>,
     output: &Path,
-) -> Result<Salvaged, SalvageError> {
-    salvage_and_check_log(data_dir, wal_dir, output).map(|(salvaged, _)| salvaged)
-}
-
-/// Like [`salvage`], and also returns the index of the first entry that is neither in the snapshot nor readable in the
-/// write-ahead log.
-///
-/// # Errors
-/// As [`salvage`].
-pub fn salvage_and_check_log(
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-    output: &Path,
 ) -> Result<(Salvaged, Option<u64>), SalvageError> {
     let (salvage, cluster) = match State::salvage(&RealFs, data_dir) {
         Err(StateError::Store(StoreIoError::Io { cause, .. }))

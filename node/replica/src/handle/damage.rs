@@ -21,7 +21,7 @@ use raftery_raft::{MemberId, PeerState};
 use raftery_state::{ExitRefusal, ExitRequest, StoreCondition};
 use raftery_store::StoreIoError;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::{error, info, warn};
 
 use super::Handle;
@@ -67,7 +67,7 @@ impl Handle {
             }
             if has_unrepaired && damage.needs_replay {
                 warn!("restarting to restore the damaged values from the write-ahead log");
-                self.hand_over_leadership().await;
+                self.membership().hand_over_leadership().await;
                 // The log may have been cut meanwhile.
                 if health.damage().needs_replay {
                     return running.stop();
@@ -138,7 +138,7 @@ impl Handle {
                 .ok_or("no other voter has a better store")?;
             info!(%to, "transferring leadership: this member's store is damaged");
             // The next check tries again.
-            let _ = self.pass_leadership(Some(to)).await;
+            let _ = self.membership().pass_leadership(Some(to)).await;
             return Err("it must give up leadership first".to_owned());
         }
         if !wants_exit {
@@ -151,9 +151,6 @@ impl Handle {
         match ask(running, leader, Some(exit)).await {
             Ok(answer) if answer.may_exit => Ok("the cluster can spare this member; replace it"),
             Ok(answer) => Err(answer.refusal),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(ExitRefusal::ClusterVersion.to_string())
-            }
             Err(status) => Err(format!(
                 "cannot ask the leader: {}",
                 failure_reason(&status)
@@ -254,13 +251,7 @@ async fn conditions_of_peers(running: &RunningMember) -> BTreeMap<MemberId, Stor
     peers.retain(|id, peer| *id != running.me.id && peer.state == PeerState::Replicate);
     let answers = peers
         .into_keys()
-        .map(async |id| match ask(running, id, None).await {
-            Ok(answer) => Some((id, decode(answer.condition()))),
-            // A member of an earlier release exits as soon as it finds damage.
-            Err(status) => {
-                (status.code() == Code::Unimplemented).then_some((id, StoreCondition::Intact))
-            }
-        });
+        .map(async |id| Some((id, decode(ask(running, id, None).await.ok()?.condition()))));
     join_all(answers).await.into_iter().flatten().collect()
 }
 

@@ -10,7 +10,7 @@ use raftery_state::{ClusterVersion, Import, ImportError, ImportSource, ImportSte
 use raftery_store::{ImportedPut, ImportedWrite, WritePosition};
 use tracing::{info, warn};
 
-use super::Handle;
+use super::Imports;
 use crate::data::state_lock::State;
 use crate::error::RequestError;
 use crate::running::RunningMember;
@@ -56,7 +56,7 @@ impl ImportProgress {
     }
 }
 
-impl Handle {
+impl Imports<'_> {
     /// Returns true if the cluster waits for an import, or has begun one.
     #[must_use]
     pub fn is_importing(&self) -> bool {
@@ -85,11 +85,8 @@ impl Handle {
     /// Lets a cluster that isn't open wait for an import.
     ///
     /// # Errors
-    /// `NotLeader` if this member doesn't lead, `NotOpen` until all members support imports.
+    /// `NotLeader` if this member doesn't lead.
     pub async fn await_import(&self) -> Result<(), RequestError> {
-        if self.cluster_version() < ClusterVersion::IMPORTS {
-            return Err(RequestError::NotOpen);
-        }
         self.replicate_as_leader(&Command::Import(ImportStep::Await))
             .await
     }
@@ -170,7 +167,7 @@ impl Handle {
     /// Begins an import, or says where it continues, if the cluster can take these users at its end.
     ///
     /// # Errors
-    /// As [`Handle::import`].
+    /// As `import`.
     pub async fn begin_import_with(
         &self,
         source: ImportSource,
@@ -187,7 +184,7 @@ impl Handle {
     /// Takes the last step of an import with users.
     ///
     /// # Errors
-    /// As [`Handle::import`].
+    /// As `import`.
     pub async fn finish_import_with(
         &self,
         source: ImportSource,
@@ -212,7 +209,7 @@ impl Handle {
             return false;
         };
         let progress = ImportProgress::of(&*running.read_state().await);
-        self.cluster_version() >= ClusterVersion::STAGES
+        self.view().cluster_version() >= ClusterVersion::STAGES
             && progress.is_some_and(|it| it.source == Some(source) && it.done_bytes == 0)
     }
 
@@ -222,8 +219,7 @@ impl Handle {
             // No step has an effect any more.
             return Ok(());
         }
-        Import::check_users(&self.auth(), users)?;
-        self.wait_for_version_with_users().await
+        Ok(Import::check_users(&self.auth(), users)?)
     }
 
     /// Checks what depends on this member's settings, or takes too long to be checked when it is applied.

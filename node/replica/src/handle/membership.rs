@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
 use self::additions::check_addition;
-use super::Handle;
+use super::MemberChanges;
 use super::forward::forward;
 use crate::clock;
 use crate::error::RequestError;
@@ -58,7 +58,7 @@ pub enum MembershipChange {
     },
 }
 
-impl Handle {
+impl MemberChanges<'_> {
     /// Changes the membership, through the leader if another member leads, and waits until the change is
     /// applied here. Returns the index of the new configuration.
     ///
@@ -101,7 +101,7 @@ impl Handle {
                     .map_err(|_| RequestError::TimedOut)??;
                 // The change is committed. It is no error if it isn't applied here in time: this member
                 // may be the one that was removed, and may never receive the entry.
-                if let Err(error) = self.overview().await {
+                if let Err(error) = self.view().overview().await {
                     debug!(%error, "the membership change is committed, but not applied here yet");
                 }
                 Ok(index.0)
@@ -112,7 +112,7 @@ impl Handle {
     /// Changes the membership for a client of another member, which has forwarded the change.
     ///
     /// # Errors
-    /// As [`Handle::change_membership_here`]. Also if a client can't request such a change.
+    /// As `change_membership_here`. Also if a client can't request such a change.
     pub async fn change_membership_for(&self, change: ConfChange) -> Result<u64, RequestError> {
         let change = match change {
             ConfChange::AddLearner { id, context } => {
@@ -265,10 +265,10 @@ impl Handle {
         self.transfer(to, to.is_some()).await
     }
 
-    /// Like [`Handle::transfer_leader`], for a transfer that no person has asked for.
+    /// Like `transfer_leader`, for a transfer that no person has asked for.
     ///
     /// # Errors
-    /// As [`Handle::transfer_leader`].
+    /// As `transfer_leader`.
     pub async fn pass_leadership(&self, to: Option<MemberId>) -> Result<MemberId, RequestError> {
         self.transfer(to, false).await
     }
@@ -329,7 +329,7 @@ impl Handle {
             }
             // Try each voter: one that is down or has just started can't take over.
             for to in targets {
-                let round_trips = self.round_trip(to).unwrap_or_default() * 4;
+                let round_trips = self.view().round_trip(to).unwrap_or_default() * 4;
                 let until = deadline.min(Instant::now() + attempt_timeout + round_trips);
                 match timeout_at(until, self.pass_leadership(Some(to))).await {
                     Ok(Ok(to)) => {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use raftery_state::live_move::{self, Move, MovePhase, MoveStep};
-use raftery_state::{ClusterVersion, ImportError, ImportSource};
+use raftery_state::{ImportError, ImportSource};
 use raftery_store::{ImportedWrite, KvHash, WritePosition};
 use tracing::info;
 
-use super::Handle;
+use super::Imports;
 use crate::error::RequestError;
 
 /// A request without a deadline waits so long for the end of a move.
@@ -30,7 +30,7 @@ pub struct MoveState {
     pub compact_revision: i64,
 }
 
-impl Handle {
+impl Imports<'_> {
     /// Returns the state after all steps that any member has acknowledged.
     ///
     /// # Errors
@@ -103,15 +103,10 @@ impl Handle {
     ) -> Result<(), RequestError> {
         let source = format!("{source_id:x}");
         match step {
-            MoveStep::Begin => {
-                let too_old = ImportError::TooOldToMove;
-                self.wait_for_version(ClusterVersion::MOVES, too_old.clone(), too_old)
-                    .await?;
-                info!(source, "beginning a live migration");
-            }
+            MoveStep::Begin => info!(source, "beginning a live migration"),
             MoveStep::Writes { writes, .. } if !writes.is_empty() => {
                 let added: u64 = writes.iter().map(ImportedWrite::logical_bytes).sum();
-                let (bytes, quota_bytes) = (self.db_bytes() + added, self.quota_bytes());
+                let (bytes, quota_bytes) = (self.view().db_bytes() + added, self.quota_bytes());
                 if bytes > quota_bytes {
                     return Err(ImportError::TooLarge { bytes, quota_bytes }.into());
                 }

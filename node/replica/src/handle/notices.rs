@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use raftery_proto::insight::Notice;
 use tracing::warn;
 
-use super::Handle;
+use super::StatusView;
 
 const NOT_POISONED: &str = "no holder of the lock panics";
 
@@ -14,7 +14,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 #[derive(Debug, Default)]
 pub(super) struct Notices(Mutex<BTreeMap<&'static str, String>>);
 
-impl Handle {
+impl StatusView<'_> {
     /// Shows a warning until it is withdrawn, and logs it if it is new. `title` states the fact in a few lowercase
     /// words. `text` consists of sentences, and ends with the remedy.
     pub fn raise_notice(&self, title: &'static str, text: String) {

@@ -9,7 +9,7 @@ use raftery_raft::MemberId;
 use raftery_state::{Alarms, Members};
 use serde::{Deserialize, Serialize};
 
-use super::Handle;
+use super::StatusView;
 use crate::availability::Availability;
 use crate::error::RequestError;
 use crate::running::RunningMember;
@@ -25,7 +25,7 @@ pub struct Overview {
     pub alarms: Alarms,
 }
 
-impl Handle {
+impl StatusView<'_> {
     /// Returns the overview as this member has applied it. Doesn't wait for the state's lock.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl Handle {
         }
     }
 
-    /// Returns the encoded [`Handle::overview`] for a member that lags.
+    /// Returns the encoded `overview` for a member that lags.
     ///
     /// # Errors
     /// As [`Handle::linearizable_barrier`].

@@ -8,7 +8,7 @@ use raftery_proto::peer as proto;
 use raftery_raft::MemberId;
 use tokio::time::{sleep, timeout};
 
-use super::Handle;
+use super::MemberChanges;
 use super::overview::Overview;
 use crate::availability::Availability;
 use crate::running::RunningMember;
@@ -25,7 +25,7 @@ struct Registration {
     endpoints: Vec<String>,
 }
 
-impl Handle {
+impl MemberChanges<'_> {
     /// Shows a notice while this member's stored peer URLs are stale, until the member stops.
     pub async fn report_stale_peer_urls(self) {
         let Some(running) = self.running_cell().get().filter(|_| !self.is_managed()) else {
@@ -36,27 +36,32 @@ impl Handle {
         loop {
             sleep(CHECK_PERIOD).await;
             let Some(found) = self.registration(running).await else {
-                self.withdraw_notice(TITLE);
+                self.view().withdraw_notice(TITLE);
                 continue;
             };
             if found.peer_urls != compared {
                 compared.clone_from(&found.peer_urls);
-                let (handle, urls) = (self.clone(), compared.clone());
+                let (handle, urls) = (self.0.clone(), compared.clone());
                 let compare = move || !handle.config().own_peer_urls(&urls).is_empty();
                 are_own = tokio::task::spawn_blocking(compare).await.unwrap_or(true);
             }
             if are_own {
-                self.withdraw_notice(TITLE);
+                self.view().withdraw_notice(TITLE);
             } else {
                 let advertised = &self.config().initial_advertise_peer_urls;
-                self.raise_notice(TITLE, describe(running.me.id, advertised, &found));
+                self.view()
+                    .raise_notice(TITLE, describe(running.me.id, advertised, &found));
             }
         }
     }
 
     /// Returns `None` if it is unknown, or if the peers reach this member. Then the settings are merely out of date.
     async fn registration(&self, running: &RunningMember) -> Option<Registration> {
-        let (me, config, local) = (running.me.id, self.config(), self.local_overview().ok()?);
+        let (me, config, local) = (
+            running.me.id,
+            self.config(),
+            self.view().local_overview().ok()?,
+        );
         let own = local.members.get(&me);
         if self.availability() != Availability::Leaderless {
             // The only voter serves at any address, but a member that is added would not reach it.

@@ -71,9 +71,9 @@ impl Handle {
         change: QuotaChange,
     ) -> Result<(), RequestError> {
         change.validate()?;
-        let too_low = QuotaRuleError::NotEnabled;
-        self.wait_for_version(ClusterVersion::PREFIX_QUOTAS, too_low.clone(), too_low)
-            .await?;
+        if !self.reaches_version(ClusterVersion::PREFIX_QUOTAS).await {
+            return Err(QuotaRuleError::NotEnabled.into());
+        }
         // The operator decides this for `Replace`, since it knows the settings of all members.
         if matches!(change, QuotaChange::Set(_))
             && self.is_compaction_undecided()

@@ -3,13 +3,13 @@
 use raftery_raft::MemberId;
 use tracing::warn;
 
-use super::Handle;
+use super::MemberChanges;
 use crate::data::last_recovery;
 use crate::data::moved::MovedMember;
 use crate::data::recovery::{RecoverError, record_request};
 use crate::tasks::driver::Input;
 
-impl Handle {
+impl MemberChanges<'_> {
     /// Records that no member runs, because the data is a copy. Only the first call counts.
     pub fn set_moved(&self, moved: MovedMember) {
         let _ = self.shared.moved.set(moved);
@@ -33,7 +33,7 @@ impl Handle {
         bump: u64,
     ) -> Result<(), RecoverError> {
         self.check_recovery(member, lineage)?;
-        let handle = self.clone();
+        let handle = self.0.clone();
         // The thread goes on if the caller leaves, so a recorded request never waits for a later start.
         let recorded = tokio::task::spawn_blocking(move || {
             let shared = &handle.shared;

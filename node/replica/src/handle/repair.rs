@@ -21,9 +21,9 @@ impl Handle {
                  one of them, preferably the one with the highest revision. This member keeps at least revision \
                  {revision}, and then logs whether it drops later writes. {remedies}"
             );
-            self.raise_notice(TITLE, text);
+            self.view().raise_notice(TITLE, text);
         } else {
-            self.withdraw_notice(TITLE);
+            self.view().withdraw_notice(TITLE);
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;
 
-use super::Handle;
+use super::Imports;
 use super::importing::imported_write;
 use crate::error::RequestError;
 use crate::running::RunningMember;
@@ -30,7 +30,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(18);
 /// Steps under way take at most this fraction (1/32) of the memory that the keys leave.
 const WINDOW_FRACTION: u64 = 32;
 
-impl Handle {
+impl Imports<'_> {
     /// Serves the step `Stage` of `imports.proto`.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl Handle {
         })
     }
 
-    /// Like [`Handle::stage`], for this member alone, which has the same file as the sender.
+    /// Like `stage`, for this member alone, which has the same file as the sender.
     ///
     /// # Errors
     /// See there.
@@ -92,7 +92,7 @@ impl Handle {
         Ok(progress(&self.stage_here(stage).await?, &described))
     }
 
-    /// Tells senders whether this member is calling [`Handle::stage_alone`], and so needs no records.
+    /// Tells senders whether this member is calling `stage_alone`, and so needs no records.
     pub fn set_stages_alone(&self, is_self_fed: bool) {
         if let Ok(running) = self.running() {
             (running.staging.status).send_modify(|it| it.is_self_fed = is_self_fed);
@@ -151,17 +151,18 @@ impl Handle {
     async fn check_takes_stage(&self) -> Result<(), RequestError> {
         let running = self.running()?;
         // The barrier may need a member that waits for its stage.
-        if !self.is_importing() || self.cluster_version() < ClusterVersion::STAGES {
+        if !self.is_importing() || self.view().cluster_version() < ClusterVersion::STAGES {
             self.linearizable_barrier().await?;
         }
         if !self.is_open() && !self.is_importing() {
             return Err(RequestError::NotOpen);
         }
         running.read_state().await.check_stage()?;
-        let refusal = || ImportError::NoStages;
-        // The sender falls back to the log, which needs no higher version.
-        (self.check_trial_allows(ClusterVersion::STAGES)).map_err(|_| refusal())?;
-        (self.wait_for_version(ClusterVersion::STAGES, refusal(), refusal())).await
+        match self.reaches_version(ClusterVersion::STAGES).await {
+            true => Ok(()),
+            // The sender falls back to the log, which needs no higher version.
+            false => Err(ImportError::NoStages.into()),
+        }
     }
 
     async fn take_stage_step(&self, step: Step) -> Result<StageState, Status> {
@@ -181,7 +182,7 @@ impl Handle {
                 let _ = timeout(QUORUM_TIMEOUT, applied.wait_for(|it| it.0 >= index)).await;
                 running.staging.seal(begun().await?).await?;
             }
-            Step::AdoptOrPassTo(_) if self.cluster_version() < ClusterVersion::STAGES => {
+            Step::AdoptOrPassTo(_) if self.view().cluster_version() < ClusterVersion::STAGES => {
                 return Err(RequestError::from(ImportError::NoStages).into());
             }
             Step::AdoptOrPassTo(_) if self.is_open() => {}
@@ -191,7 +192,9 @@ impl Handle {
             }
             Step::AdoptOrPassTo(id) => {
                 begun().await?;
-                self.pass_leadership(Some(MemberId(id))).await?;
+                self.membership()
+                    .pass_leadership(Some(MemberId(id)))
+                    .await?;
             }
         }
         Ok(state_of(running))

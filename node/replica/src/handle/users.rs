@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use raftery_state::ClusterVersion;
-use raftery_state::auth::{Auth, AuthChange, AuthError, Declaration};
+use raftery_state::auth::{Auth, AuthChange, Declaration};
 use raftery_state::command::{Command, Outcome};
 
 use super::Handle;
@@ -37,9 +36,6 @@ impl Handle {
     /// # Errors
     /// `NotLeader` if this member doesn't lead, or [`RequestError::Auth`].
     pub async fn declare_users(&self, declaration: Declaration) -> Result<(), RequestError> {
-        if self.cluster_version() < ClusterVersion::USERS {
-            return Err(AuthError::OldMembers.into());
-        }
         let command = Command::Auth(AuthChange::Declare(declaration));
         match self.running()?.proposer.replicate(&command).await? {
             (_, Outcome::Auth(declared)) => Ok(declared?),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_config::oldest_release;
 use raftery_proto::upgrade as pb;
-use raftery_state::{ClusterVersion, ImportError, Trial};
+use raftery_state::{ClusterVersion, Trial};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 use tracing::info;
@@ -22,7 +22,7 @@ impl Handle {
     /// Returns the cluster version and its trial, as this member sees them.
     #[must_use]
     pub fn versions(&self) -> pb::Versions {
-        let version = self.cluster_version().0;
+        let version = self.view().cluster_version().0;
         pb::Versions {
             cluster_version: version,
             oldest_release: oldest_release(version).to_owned(),
@@ -40,7 +40,7 @@ impl Handle {
     #[must_use]
     pub fn time_in_trial(&self) -> Duration {
         match self.running() {
-            Ok(running) if self.cluster_version() < running.me.cluster_version_max => {
+            Ok(running) if self.view().cluster_version() < running.me.cluster_version_max => {
                 running.me.trial.clock().has_run()
             }
             Ok(_) | Err(_) => Duration::ZERO,
@@ -56,7 +56,7 @@ impl Handle {
         let running = self.running()?;
         let give_up_at = Instant::now() + running.request_timeout;
         let (plan, membership) = cluster_version::plan(running);
-        if self.cluster_version() >= version {
+        if self.view().cluster_version() >= version {
             return Ok(());
         }
         if !running.is_leader() {
@@ -77,7 +77,7 @@ impl Handle {
         }
         info!(%version, "ending the upgrade trial on request");
         cluster_version::propose(running, version, membership);
-        while self.cluster_version() < version {
+        while self.view().cluster_version() < version {
             if Instant::now() >= give_up_at {
                 return Err(RequestError::TimedOut);
             }
@@ -90,53 +90,13 @@ impl Handle {
         cluster_version::plan(self.running().ok()?).0.trial
     }
 
-    /// Fails if the trial withholds this version. A request never ends the trial as a side effect.
-    pub(crate) fn check_trial_allows(&self, version: ClusterVersion) -> Result<(), RequestError> {
-        match self.trial() {
-            Some(trial) if trial.held_at < version && version <= trial.next => {
-                Err(failed_precondition(format!(
-                    "this feature needs cluster version {version}, but the trial period after the last upgrade holds \
-                     the cluster at {}. Wait for its end, or end it with `raftery upgrade --finalize`",
-                    trial.held_at
-                )))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    pub(crate) async fn wait_for_version_with_users(&self) -> Result<(), RequestError> {
-        self.wait_for_version(
-            ClusterVersion::USERS,
-            ImportError::OldMember,
-            ImportError::AwaitsMembers,
-        )
-        .await
-    }
-
-    /// Fails at once with `if_old` if a member is known to be too old, and later with `if_late`.
-    pub(super) async fn wait_for_version<E: Into<RequestError>>(
-        &self,
-        version: ClusterVersion,
-        if_old: E,
-        if_late: E,
-    ) -> Result<(), RequestError> {
-        let members = self.running()?.shared.members();
+    /// Waits for a version that a new cluster reaches just after its bootstrap. Returns false if it does not come.
+    pub(super) async fn reaches_version(&self, version: ClusterVersion) -> bool {
         let give_up_at = Instant::now() + VERSION_WAIT_MAX;
-        while self.cluster_version() < version {
-            let is_old = |id: &_| {
-                self.cluster_version_of(*id)
-                    .is_some_and(|highest| highest < version)
-            };
-            if members.borrow().keys().any(is_old) {
-                return Err(if_old.into());
-            }
-            self.check_trial_allows(version)?;
-            if Instant::now() >= give_up_at {
-                return Err(if_late.into());
-            }
+        while self.view().cluster_version() < version && Instant::now() < give_up_at {
             sleep(VERSION_CHECK_PERIOD).await;
         }
-        Ok(())
+        self.view().cluster_version() >= version
     }
 }
 

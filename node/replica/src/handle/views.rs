@@ -11,7 +11,7 @@ use raftery_raft::{MemberId, Membership, PeerProgress, PeerState};
 use raftery_state::{ClusterState, ClusterVersion, Growth, LocatedRows, Members, StateError};
 use raftery_store::OperationCounts;
 
-use super::Handle;
+use super::StatusView;
 use crate::clock;
 use crate::data::identity::lineage_name;
 use crate::data::state_lock::read_rows;
@@ -104,7 +104,7 @@ fn is_caught_up(peer: &PeerProgress, last_index: u64) -> bool {
         && last_index.saturating_sub(peer.matched.0) <= CAUGHT_UP_LAG_MAX
 }
 
-impl Handle {
+impl StatusView<'_> {
     /// Returns the last applied configuration, and the records of exactly its members. The
     /// configuration in Raft's status may be newer.
     #[must_use]

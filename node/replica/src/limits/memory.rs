@@ -19,7 +19,7 @@ use self::budget::Budget;
 pub use self::clients::ClientMemory;
 pub use self::connection::{ConnectionMemory, SocketLoan};
 use self::container::MemoryFiles;
-use self::uses::{CALL_BYTES, CONNECTION_BYTES};
+use self::uses::CONNECTION_BYTES;
 pub use self::uses::{MemoryUse, STREAM_BYTES};
 
 const MIB: u64 = 1 << 20;
@@ -138,13 +138,6 @@ impl MemoryPlan {
     pub fn connections_max(&self) -> u64 {
         self.connections
             .map_or(u64::MAX, |bytes| bytes / CONNECTION_BYTES)
-    }
-
-    /// Returns how many calls may be open besides the first ones of each connection; `None` if only each
-    /// connection has a limit.
-    #[must_use]
-    pub fn calls_max(&self) -> Option<u64> {
-        self.is_limited.then_some(self.requests / CALL_BYTES)
     }
 
     /// Logs the budget, and where it comes from.

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::data::recovery::apply_committed;
-use crate::data::salvage::{Salvaged, salvage_and_check_log};
+use crate::data::salvage::{Salvaged, salvage};
 use crate::data::state_lock::State;
 
 const OPTIONS: WalOptions = WalOptions {
@@ -79,7 +79,7 @@ impl Disk {
         drop(Wal::create(RealFs, &dir, identity, OPTIONS, base, &entries, hard_state).unwrap());
         let (_, log) = open(&config).unwrap().unwrap();
         let (options, version) = (StoreOptions::default(), ClusterVersion::HIGHEST);
-        let mut state = State::open(RealFs, &config.data_dir, options, version).unwrap();
+        let mut state = State::open(RealFs, &config.data_dir, options, version, 0).unwrap();
         apply_committed(&log, &mut state).unwrap();
 
         let (segment, wanted) = (dir.join("0000000000000001.wal"), value(damaged));
@@ -107,7 +107,7 @@ impl Disk {
 
     fn salvage(&self) -> (Salvaged, Option<u64>) {
         let output = self.directory.path().join("snapshot.db");
-        salvage_and_check_log(&self.config.data_dir, None, &output).unwrap()
+        salvage(&self.config.data_dir, None, &output).unwrap()
     }
 }
 

@@ -194,7 +194,6 @@ impl DriverTask {
         let (now, shared) = (clock::now(), &self.outputs.shared);
         let facts = Facts {
             wall_clock_ms: clock::wall_clock_ms(),
-            cluster_version: shared.cluster_version(),
             first_lease_deadline_ms: shared.first_lease_deadline_ms(),
             is_receiving_snapshot: shared.is_receiving_snapshot(),
         };

@@ -12,9 +12,7 @@ use super::WeakNoticeSender;
 #[derive(Debug)]
 pub enum PeerEvent {
     /// A Raft message has arrived.
-    Message(PeerMessage),
-    /// A Raft message has arrived with a stamp.
-    Stamped(PeerMessage, Stamp),
+    Message(PeerMessage, Option<Stamp>),
     /// This peer has answered a handshake with its last committed entry.
     Committed(MemberId, Stamp),
     /// This peer has answered a ping with the last committed entry that it has stored; `None` if it is quarantined.

@@ -23,7 +23,7 @@ use super::gate::{Caller, PeerGate};
 use super::links::Links;
 use super::membership_codec::CodecError;
 use super::note_codec::decode_note;
-use super::refusals::old_release_reason;
+use super::refusals::check_version;
 use super::witness::{self, Witness};
 use super::{
     ENTRY_BYTES_MAX, FRAME_MESSAGES_MAX, NoticeSender, PROTOCOL_VERSIONS, PeerEvent, codec,
@@ -67,25 +67,12 @@ pub(crate) type NoticeReceiver = mpsc::Receiver<Result<proto::PeerNotice, Status
 
 impl PeerStreams {
     /// Accepts a stream that begins with the handshake `hello`, and reads it in a separate task until it
-    /// ends.
+    /// ends. `arrival` follows the bytes of `frames`.
     ///
     /// # Errors
     /// If the peer belongs to another cluster, wants to reach another member, isn't the member that it
     /// claims to be, or doesn't support the protocol or the cluster version.
     pub async fn accept(
-        self: &Arc<Self>,
-        hello: proto::Handshake,
-        remote: Option<Remote>,
-        frames: Streaming<proto::PeerFrame>,
-    ) -> Result<NoticeReceiver, Status> {
-        (self.accept_on(Lane::Data, hello, remote, frames, Arrival::default())).await
-    }
-
-    /// Like [`PeerStreams::accept`], for either kind of stream. `arrival` follows the bytes of `frames`.
-    ///
-    /// # Errors
-    /// As [`PeerStreams::accept`].
-    pub async fn accept_on(
         self: &Arc<Self>,
         lane: Lane,
         hello: proto::Handshake,
@@ -116,7 +103,11 @@ impl PeerStreams {
             return Ok(answers);
         }
         let caller = self.gate.admit(from, remote)?;
-        self.check_version(&hello)?;
+        let highest = ClusterVersion(hello.cluster_version_max);
+        if let Err(reason) = check_version(&self.me, self.shared.cluster_version(), from, highest) {
+            self.gate.refused.record(&reason);
+            return Err(Status::failed_precondition(reason));
+        }
         if self.shared.last_index().0 == 0 {
             self.witness.adopt(&hello.introductions).await;
         }
@@ -184,11 +175,6 @@ impl PeerStreams {
     fn check_handshake(&self, hello: &proto::Handshake) -> Result<(), Status> {
         self.gate.check_cluster(hello.cluster_id, hello.lineage)?;
         self.gate.check_receiver(hello.to)?;
-        if !hello.old_peer_urls.is_empty() {
-            let reason = old_release_reason(MemberId(hello.from));
-            self.gate.refused.record(&reason);
-            return Err(Status::failed_precondition(reason));
-        }
         if hello.protocol_min > *PROTOCOL_VERSIONS.end()
             || hello.protocol_max < *PROTOCOL_VERSIONS.start()
         {
@@ -202,21 +188,6 @@ impl PeerStreams {
             )));
         }
         Ok(())
-    }
-
-    /// Checks that the caller supports the present cluster version. Otherwise the first entry of an
-    /// unknown kind would make it exit.
-    fn check_version(&self, hello: &proto::Handshake) -> Result<(), Status> {
-        let highest = ClusterVersion(hello.cluster_version_max);
-        let applied = self.shared.cluster_version();
-        if highest >= applied {
-            return Ok(());
-        }
-        self.gate.refused.count();
-        Err(Status::failed_precondition(format!(
-            "the cluster version is {applied}, but the caller supports only up to {highest}; upgrade \
-             the caller"
-        )))
     }
 
     /// Makes the driver refuse commands from earlier streams of this peer. Returns the last entry of the
@@ -343,10 +314,7 @@ pub(super) fn decode_message(message: proto::Message, from: MemberId) -> Result<
         let why = "message of one member on the stream of another";
         return Err(Status::invalid_argument(why));
     }
-    Ok(match stamp.transpose()? {
-        Some(stamp) => PeerEvent::Stamped(message, stamp),
-        None => PeerEvent::Message(message),
-    })
+    Ok(PeerEvent::Message(message, stamp.transpose()?))
 }
 
 fn too_large_status(what: &str, bytes: usize, bytes_max: usize) -> Status {

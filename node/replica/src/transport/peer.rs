@@ -20,7 +20,7 @@ use tracing::{debug, info};
 use super::connector::PeerConnector;
 use super::incoming::decode_message;
 use super::links::Link;
-use super::refusals::old_release_reason;
+use super::refusals::check_version;
 use super::stream::{FLUSH_TIMEOUT, PeerStream, StreamEnd};
 use super::witness::{self, Witness};
 use super::{PROTOCOL_VERSIONS, PeerEvent, codec};
@@ -166,7 +166,6 @@ impl PeerTask {
         {
             answer.set_kind(peer_notice::Kind::Accepted);
         }
-        let has_control = answer.has_control;
         if let Err(reason) = self.check_version(&answer) {
             return StreamEnd::Broken(reason);
         }
@@ -204,7 +203,6 @@ impl PeerTask {
                 }
                 self.link.is_active.set(1);
                 stream.send_first(first);
-                let control = has_control.then_some(control);
                 self.send_queues(url, &mut stream, queue, control).await
             }
             Err(reason) => StreamEnd::Broken(reason),
@@ -234,18 +232,15 @@ impl PeerTask {
         }
     }
 
-    /// Sends on the open data stream, and on a control stream if there is a queue for it, until the former ends.
+    /// Sends on the open data stream and on a control stream, until the former ends.
     async fn send_queues(
         &self,
         url: &str,
         data: &mut PeerStream,
         queue: &mut Queue,
-        control: Option<&mut Queue>,
+        control: &mut Queue,
     ) -> StreamEnd {
         let data = self.send_queue(Lane::Data, data, queue);
-        let Some(control) = control else {
-            return data.await;
-        };
         let data = std::pin::pin!(with_own_waker(data));
         let control = std::pin::pin!(with_own_waker(self.keep_control_open(url, control)));
         let end = match futures::future::select(data, control).await {
@@ -340,24 +335,13 @@ impl PeerTask {
         }
     }
 
-    /// Checks that the peer supports the present cluster version. Otherwise nothing is sent to it, since
-    /// the first entry of an unknown kind would make it exit.
+    /// Nothing is sent to a peer that is too old.
     fn check_version(&self, answer: &proto::PeerNotice) -> Result<(), String> {
         if answer.kind() == peer_notice::Kind::Removed {
             return Ok(());
         }
-        // All later releases name their start.
-        if answer.start.is_none() {
-            return Err(old_release_reason(self.id));
-        }
         let highest = ClusterVersion(answer.cluster_version_max);
-        let applied = self.shared.cluster_version();
-        if highest < applied {
-            return Err(format!(
-                "the cluster version is {applied}, but the peer supports only up to {highest}; upgrade \
-                 the peer"
-            ));
-        }
+        check_version(&self.me, self.shared.cluster_version(), self.id, highest)?;
         self.peer_versions.on_connected(self.id, answer);
         Ok(())
     }
@@ -427,7 +411,6 @@ impl PeerTask {
             to: self.id.0,
             protocol_min: *PROTOCOL_VERSIONS.start(),
             protocol_max: *PROTOCOL_VERSIONS.end(),
-            old_peer_urls: Vec::new(),
             boot: self.me.boot.number,
             last_index: self.shared.last_index().0,
             cluster_version_max: self.me.cluster_version_max.0,

@@ -34,12 +34,12 @@ impl PeerVersions {
         let highest = ClusterVersion(answer.cluster_version_max);
         let consent = (answer.consent).map_or(VersionConsent::at_once(highest), |it| {
             let remaining = it.remaining_ms.map(Duration::from_millis);
-            VersionConsent::new(
+            VersionConsent {
                 highest,
-                ClusterVersion(it.without_trial),
+                without_trial: ClusterVersion(it.without_trial),
                 remaining,
-                it.is_new,
-            )
+                is_new: it.is_new,
+            }
         });
         let statement = Statement {
             consent,

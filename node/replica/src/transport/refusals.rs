@@ -1,9 +1,12 @@
 //! Refuses callers of the peer port without telling them anything about the cluster.
 
+use raftery_config::VERSION;
 use raftery_raft::MemberId;
+use raftery_state::ClusterVersion;
 use tonic::Status;
 use tracing::warn;
 
+use crate::data::identity::LocalMember;
 use crate::limits::log_limit::LogLimit;
 use crate::metrics::{Counter, Metrics};
 
@@ -49,10 +52,26 @@ impl RefusedCalls {
     }
 }
 
-/// Returns the reason why no stream is kept with a member of the release e2a9e84.
-pub(super) fn old_release_reason(member: MemberId) -> String {
-    format!(
-        "member {member} runs the release e2a9e84, which can't form a cluster with later ones; stop it and start it \
-         with the new binary"
-    )
+/// Checks that a peer supports the cluster version, and all entries that this member may write below it. Otherwise the
+/// first entry of an unknown kind would make it exit.
+pub(super) fn check_version(
+    me: &LocalMember,
+    applied: ClusterVersion,
+    peer: MemberId,
+    highest: ClusterVersion,
+) -> Result<(), String> {
+    if highest < ClusterVersion::OLDEST_PEER.min(me.cluster_version_max) {
+        return Err(format!(
+            "member {peer} runs a release before 0.11.0, which cannot form a cluster with member {}. Stop all members, and \
+             start all of them on release {VERSION}. To avoid that downtime, first upgrade every member to 0.12.0, \
+             including those that already run {VERSION}",
+            me.id
+        ));
+    }
+    if highest < applied {
+        return Err(format!(
+            "the cluster version is {applied}, but member {peer} supports only up to {highest}; upgrade that member"
+        ));
+    }
+    Ok(())
 }

@@ -30,8 +30,7 @@ const CHUNKS_IN_FLIGHT: usize = 8;
 const ATTEMPTS_MAX: u32 = 5;
 /// How long to wait before an interrupted transfer is resumed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long the sender waits for an answer of the receiver. One before 0.10.0 is silent while it builds
-/// the index.
+/// How long the sender waits for an answer of the receiver.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends snapshots of this member's state to peers.

@@ -29,7 +29,7 @@ struct Stream {
 fn state() -> (tempfile::TempDir, State) {
     let dir = tempfile::tempdir().unwrap();
     let options = StoreOptions::default();
-    let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST).unwrap();
+    let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST, 0).unwrap();
     (dir, state)
 }
 

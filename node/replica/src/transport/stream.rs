@@ -28,8 +28,6 @@ const FRAME_BYTES_SOFT: usize = 64 << 10;
 const FRAMES_IN_FLIGHT: usize = 4;
 /// The most pings whose answers are awaited.
 const PINGS_MAX: usize = 64;
-/// A peer without control streams gives no sign of life while a frame arrives. It gets so much more time.
-const OLD_PEER_PATIENCE_FACTOR: u32 = 4;
 
 /// The reason why a stream ended.
 pub(super) enum StreamEnd {
@@ -109,18 +107,13 @@ impl PeerStream {
         let answer = answer.ok_or("closed by the peer")?;
         let mut ticks = tokio::time::interval(PING_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let factor = if answer.has_control {
-            1
-        } else {
-            OLD_PEER_PATIENCE_FACTOR
-        };
         let stream = Self {
             frames: Some(frames),
             notices,
             unsent: VecDeque::new(),
             taken: Vec::with_capacity(FRAME_MESSAGES_MAX),
             ticks,
-            liveness: Liveness::new(connector.timeout() * factor),
+            liveness: Liveness::new(connector.timeout()),
             last_ping: 0,
             pings: VecDeque::new(),
         };
@@ -218,9 +211,8 @@ fn pack_into_frames(
         (bytes, count) = (bytes + added, count + 1);
         let frame = frames.back_mut().expect("there is always one frame");
         match outgoing {
-            Outgoing::Raft(message, notice) => add_message(frame, message, notice, None),
-            Outgoing::Stamped(message, notice, stamp) => {
-                add_message(frame, message, notice, Some(stamp));
+            Outgoing::Raft(message, notice, stamp) => {
+                add_message(frame, message, notice, stamp);
             }
             Outgoing::Report(report) => frame.report = Some(codec::encode_report(*report)),
             Outgoing::Note(note) => frame.notes.push(encode_note(note)),

@@ -38,7 +38,7 @@ impl Member {
     fn with_config(config: &NodeConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
-        let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST).unwrap();
+        let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST, 0).unwrap();
         let state = Arc::new(StateLock::new(state));
         let shared = Arc::new(SharedStatus::default());
         shared.set_applied(true, 1, 0);

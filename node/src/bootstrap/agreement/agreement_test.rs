@@ -154,18 +154,7 @@ fn a_node_that_has_reached_a_cluster_founds_no_other() {
 fn a_founder_recognises_the_cluster_of_an_earlier_release() {
     let cluster_id = Plan::of_size("t", 3).cluster_id(&Founders::of(&[1, 2, 3]));
     let mut node = node(3);
-    node.on_answer(START, 2, blank(3, &Stance::WaitsForAll));
+    node.on_answer(START, 2, blank(3, &Stance::Voting(Vote::default())));
     node.on_answer(START, 1, member(cluster_id, Some(1)));
-    assert_eq!(*node.stance(), founds(&[1, 2, 3]));
-}
-
-#[test]
-fn disks_of_an_earlier_release_found_only_with_all() {
-    let mut node = node(3);
-    for now in [START, WAIT_FOR_ALL] {
-        node.on_answer(now, 1, blank(2, &Stance::WaitsForAll));
-    }
-    assert_eq!(*node.stance(), Stance::Voting(Vote::default()));
-    node.on_answer(WAIT_FOR_ALL, 2, blank(3, &Stance::WaitsForAll));
     assert_eq!(*node.stance(), founds(&[1, 2, 3]));
 }

@@ -1,5 +1,5 @@
 //! Runs the agreement and its codec under crashes, lost, late and repeated answers, partitions and
-//! wiped disks, beside a model of release c1f489c. A model of the replicated log binds latecomers.
+//! wiped disks. A model of the replicated log binds latecomers.
 //!
 //! `SEED=n` repeats one run, and `RAFTERY_SOAK=1` makes many more.
 
@@ -20,8 +20,6 @@ const CALM_ROUNDS: usize = 60;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Scenario {
     IntactDisks,
-    /// Some nodes run c1f489c, and may be upgraded at any time.
-    MixedReleases,
     WipedDisks,
     /// Once all nodes are members, a minority loses its disks.
     WipedMinority,
@@ -35,7 +33,6 @@ struct Node {
     stance: Stance,
     /// The cluster of the log on the disk.
     log: Option<u64>,
-    is_old_release: bool,
     /// It only answers, because no other node has its plan.
     awaits_import: bool,
     process: Option<Process>,
@@ -48,8 +45,6 @@ struct Process {
     agreement: Agreement,
     /// Answers on their way to this process, each with the place of its sender.
     in_flight: Vec<(usize, Option<Response>)>,
-    /// The answers that c1f489c has collected.
-    collected: BTreeMap<usize, Response>,
     /// The last answer of the first node was that it awaits an import.
     knows_of_import: bool,
 }
@@ -69,7 +64,7 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, size: usize, scenario: Scenario) -> Self {
+    fn new(seed: u64, size: usize) -> Self {
         let plan = Plan::of_size("t", size);
         let mut world = Self {
             rng: Rng::with_seed(seed),
@@ -83,10 +78,7 @@ impl World {
             proposals: BTreeMap::new(),
         };
         for _ in 0..size {
-            let mut node = world.blank_node();
-            if scenario == Scenario::MixedReleases && world.rng.bool() {
-                (node.is_old_release, node.stance) = (true, Stance::WaitsForAll);
-            }
+            let node = world.blank_node();
             world.nodes.push(node);
         }
         world
@@ -97,7 +89,6 @@ impl World {
             incarnation: self.rng.u64(1..),
             stance: Stance::Voting(Vote::default()),
             log: None,
-            is_old_release: false,
             awaits_import: false,
             process: None,
             side: false,
@@ -120,9 +111,6 @@ impl World {
                 5 => self.nodes[at].side = self.rng.u8(..3) == 0,
                 6..=9 => self.now += Duration::from_millis(self.rng.u64(..3_000)),
                 10 if wipeable.contains(&at) => self.nodes[at] = self.blank_node(),
-                11 if self.nodes[at].is_old_release && self.rng.u8(..4) == 0 => {
-                    (self.nodes[at].is_old_release, self.nodes[at].process) = (false, None);
-                }
                 _ => {
                     self.ask(at, peer);
                     self.deliver_any(at);
@@ -166,13 +154,9 @@ impl World {
             node.process = Some(Process {
                 agreement: Agreement::new(self.now, plan, at, node.incarnation, stance),
                 in_flight: Vec::new(),
-                collected: BTreeMap::new(),
                 knows_of_import: false,
             });
-            match node.is_old_release {
-                true => self.found_as_old_release(at),
-                false => self.save_and_found(at),
-            }
+            self.save_and_found(at);
         }
     }
 
@@ -200,23 +184,19 @@ impl World {
     fn ask(&mut self, at: usize, peer: usize) {
         if at != peer && self.is_blank_and_up(at) {
             let is_answered = self.reaches(at, peer) && !self.happens(15);
-            let response = is_answered.then(|| self.response(at, peer)).flatten();
+            let response = is_answered.then(|| self.response(at, peer));
             let process = self.nodes[at].process.as_mut().unwrap();
             process.in_flight.push((peer, response));
         }
     }
 
-    /// The rules of `BootstrapInfo::answer`, and those of c1f489c.
-    fn response(&mut self, at: usize, peer: usize) -> Option<Response> {
+    /// The rules of `BootstrapInfo::answer`.
+    fn response(&mut self, at: usize, peer: usize) -> Response {
         let is_behind = self.happens(4);
-        let (caller, node) = (&self.nodes[at], &self.nodes[peer]);
+        let node = &self.nodes[peer];
         let bound = node.log.and_then(|cluster| self.clusters[&cluster].1.0[at]);
-        let is_refused = match node.log {
-            None => caller.is_old_release && !node.is_old_release,
-            Some(_) => is_behind && (caller.is_old_release || node.is_old_release),
-        };
         let founding = codec::encode(self.fingerprint, peer, &node.stance);
-        (!is_refused).then(|| Response {
+        Response {
             token: match node.awaits_import {
                 true => Beginning::AwaitsImport.token(&self.plan.token),
                 false => self.plan.token.clone(),
@@ -224,9 +204,9 @@ impl World {
             incarnation: node.incarnation,
             cluster_id: node.log.unwrap_or(0),
             caller_incarnation: bound.filter(|_| !is_behind).unwrap_or(0),
-            founding: (!node.is_old_release).then_some(founding),
+            founding: Some(founding),
             members: Vec::new(),
-        })
+        }
     }
 
     /// Delivers one of the answers in flight. Returns false if there is none.
@@ -248,11 +228,6 @@ impl World {
         let (peer, response) = process.in_flight[index].clone();
         if !is_repeated {
             process.in_flight.remove(index);
-        }
-        if node.is_old_release {
-            process.collected.extend(response.map(|r| (peer, r)));
-            self.found_as_old_release(at);
-            return true;
         }
         if let Some(response) = response.as_ref().filter(|_| peer == 0) {
             process.knows_of_import = response.token != self.plan.token;
@@ -310,32 +285,11 @@ impl World {
                     assert_eq!(*first, founders, "two proposals in one ballot");
                 }
             }
-            (Stance::Voting(_) | Stance::WaitsForAll, Stance::Founds(_) | Stance::Reached(_)) => {}
+            (Stance::Voting(_), Stance::Founds(_) | Stance::Reached(_)) => {}
             (Stance::Reached(reached), Stance::Founds(founders)) => {
                 assert_eq!(*reached, self.plan.cluster_id(founders));
             }
             (old, new) => panic!("{old:?} became {new:?}"),
-        }
-    }
-
-    fn found_as_old_release(&mut self, at: usize) {
-        let node = &self.nodes[at];
-        let answers = &node.process.as_ref().unwrap().collected;
-        if node.log.is_some() || answers.len() + 1 < self.plan.size() {
-            return;
-        }
-        let disk = |place| {
-            answers
-                .get(&place)
-                .map_or(node.incarnation, |r| r.incarnation)
-        };
-        let founders = Founders(self.places().map(disk).map(Some).collect());
-        let own = self.plan.cluster_id(&founders);
-        if answers.values().any(|r| ![0, own].contains(&r.cluster_id)) {
-            self.nodes[at].process = None;
-        } else {
-            self.add_cluster(&founders);
-            self.write_log(at, own);
         }
     }
 
@@ -390,31 +344,20 @@ impl World {
     fn check_all_become_members(&mut self) {
         self.run_calmly(&Vec::from_iter(self.places()));
         assert_eq!(self.clusters.len(), 1);
-        let (cluster, (founders, _)) = self.clusters.first_key_value().unwrap();
-        for (node, disk) in self.nodes.iter().zip(&founders.0) {
-            // A latecomer of c1f489c ends, and must be started with --initial-cluster-state=existing.
-            let is_left_out = node.is_old_release && disk.is_none();
-            assert!(
-                is_left_out || node.log == Some(*cluster),
-                "{:#?}",
-                self.nodes
-            );
-        }
+        let (cluster, _) = self.clusters.first_key_value().unwrap();
+        let is_member = |node: &Node| node.log == Some(*cluster);
+        assert!(self.nodes.iter().all(is_member), "{:#?}", self.nodes);
     }
 }
 
 /// Returns the number of clusters, and whether the first has latecomers.
 fn simulate(seed: u64, size: usize, scenario: Scenario) -> (usize, bool) {
-    let mut world = World::new(seed, size, scenario);
+    let mut world = World::new(seed, size);
     let all: Vec<_> = world.places().collect();
     match scenario {
         Scenario::IntactDisks => {
             world.run_with_faults(&[]);
             world.check_majority();
-            world.check_all_become_members();
-        }
-        Scenario::MixedReleases => {
-            world.run_with_faults(&[]);
             world.check_all_become_members();
         }
         Scenario::WipedDisks => {
@@ -469,11 +412,6 @@ fn simulate_many(scenario: Scenario, runs: u64, interesting: fn((usize, bool)) -
 #[test]
 fn intact_disks_found_exactly_one_cluster() {
     simulate_many(Scenario::IntactDisks, 2_000, |(_, latecomers)| latecomers);
-}
-
-#[test]
-fn nodes_of_c1f489c_never_found_a_second_cluster() {
-    simulate_many(Scenario::MixedReleases, 600, |(_, latecomers)| latecomers);
 }
 
 #[test]

@@ -43,6 +43,4 @@ pub enum AuthError {
     NameTooLong,
     #[error("users and roles would take more than 4 MiB; delete some, or grant fewer ranges")]
     TooLarge,
-    #[error("users and roles need Raftery 0.6.0 or later on all members; finish the upgrade first")]
-    OldMembers,
 }

@@ -95,7 +95,7 @@ pub(crate) fn create(fs: &MemFs) -> Result<Node, StoreIoError> {
 }
 
 pub(crate) fn open(fs: &MemFs) -> Result<Option<Node>, StoreIoError> {
-    let opened = Store::open(fs.clone(), dir(), OPTIONS)?;
+    let opened = Store::open(fs.clone(), dir(), OPTIONS, 0)?;
     Ok(opened.map(|(store, opened)| Node::new(store, &opened)))
 }
 

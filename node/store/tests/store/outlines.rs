@@ -180,7 +180,7 @@ fn rot_in_the_open_segment_is_found_and_not_cut_off() {
     fs.flip_bit(&path, 6_000, 0);
     assert!(scrub(&node).unwrap_err().is_damage());
     drop(node);
-    let start = || Store::open_reaching(fs.clone(), dir(), OPTIONS, state.applied.index);
+    let start = || Store::open(fs.clone(), dir(), OPTIONS, state.applied.index);
     assert_eq!(start().unwrap().unwrap().0.damage().segments, 1);
     fs.flip_bit(&path, 6_000, 1);
     assert!(matches!(

@@ -68,16 +68,16 @@ fn filled(dir: &std::path::Path) -> RealStore {
 fn a_store_is_found_again() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
-    assert!(Store::open(RealFs, &path, OPTIONS).unwrap().is_none());
+    assert!(Store::open(RealFs, &path, OPTIONS, 0).unwrap().is_none());
     let store = filled(&path);
     let (hash, applied) = (store.hash().unwrap(), store.applied());
-    let second = Store::open(RealFs, &path, OPTIONS);
+    let second = Store::open(RealFs, &path, OPTIONS, 0);
     assert!(
         matches!(second, Err(StoreIoError::Io { .. })),
         "two processes at one store"
     );
     drop(store);
-    let (store, opened) = Store::open(RealFs, &path, OPTIONS).unwrap().unwrap();
+    let (store, opened) = Store::open(RealFs, &path, OPTIONS, 0).unwrap().unwrap();
     assert_eq!((store.hash().unwrap(), opened.applied), (hash, applied));
     assert_eq!(&opened.checkpoint[..], b"meta");
     assert_eq!(all(&store), 50);
@@ -107,7 +107,7 @@ fn a_snapshot_is_taken_over() {
     assert_eq!(store.durable(), snapshot.at());
     assert_eq!(store.hash().unwrap(), leader.hash().unwrap());
     drop(store);
-    let (store, _) = Store::open(RealFs, &path, OPTIONS).unwrap().unwrap();
+    let (store, _) = Store::open(RealFs, &path, OPTIONS, 0).unwrap().unwrap();
     assert_eq!(store.hash().unwrap(), leader.hash().unwrap());
 }
 

@@ -472,7 +472,7 @@ fn a_lost_value_is_left_to_the_raft_log_if_a_start_can_cut_it_off() {
         maintain(&mut node).unwrap();
         assert_eq!(node.store.damage().needs_replay, needs_replay);
         drop(node);
-        let opened = Store::open_reaching(fs, dir(), OPTIONS, log_base);
+        let opened = Store::open(fs, dir(), OPTIONS, log_base);
         let applied = opened.unwrap().unwrap().0.applied();
         assert_eq!(applied.index, if needs_replay { 1 } else { 2 });
     }

@@ -15,6 +15,8 @@ use raftery_e2e::side_by_side::{Answers, SideBySide, System};
 use tokio::process::Command;
 use tonic::Status;
 
+/// A program waits for leases to expire, and takes up to 16 s beside other tests on two cores. Its answers are compared
+/// with those of etcd, so this only ends a program that hangs.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs a program that uses a cluster, and compares what it prints. It must succeed.

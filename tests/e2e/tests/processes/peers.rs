@@ -144,14 +144,7 @@ async fn what_no_member_of_the_cluster_would_say_is_refused_and_counted_and_chan
                 cluster_version_max: 0,
                 ..hello.clone()
             },
-            "upgrade the caller",
-        ),
-        (
-            Handshake {
-                old_peer_urls: vec![node.peer_url()],
-                ..hello.clone()
-            },
-            "runs the release e2a9e84",
+            "runs a release before 0.11.0",
         ),
     ];
     let before = node.metric(PEERS_REFUSED).await?;

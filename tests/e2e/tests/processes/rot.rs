@@ -280,20 +280,9 @@ async fn of_two_members_that_cannot_apply_an_entry_only_one_exits() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_member_stays_while_it_is_needed_or_not_all_are_upgraded() -> Outcome {
-    let mut cluster = Cluster::new(3)?;
-    cluster.nodes[2].set("test-cluster-version-max", "7");
-    let mut cluster = start_marked(cluster).await?;
+async fn a_damaged_member_stays_while_it_is_needed() -> Outcome {
+    let mut cluster = start_marked(below_version_11()?).await?;
     lose(&cluster.nodes[0], 0).await?;
-    wait_for_line(&cluster.nodes[0], "not all members are upgraded").await?;
-    serves_value(&cluster.nodes[0], 1).await?;
-
-    cluster.nodes[0].kill()?;
-    cluster.nodes[2].kill()?;
-    cluster.nodes[2].unset("test-cluster-version-max");
-    cluster.nodes[2].start()?;
-    cluster.nodes[2].serves(TIMEOUT).await?;
-    cluster.nodes[0].start()?;
     let status = cluster.nodes[0].process()?.ended(TIMEOUT).await?;
     assert_eq!(status.code(), Some(EXIT_DAMAGED));
 

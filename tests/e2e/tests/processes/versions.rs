@@ -2,6 +2,7 @@
 //! before.
 
 pub(crate) mod rollout;
+mod too_old;
 mod trial;
 
 use std::time::Duration;
@@ -23,14 +24,15 @@ const TWO_CHECKS: Duration = Duration::from_secs(1);
 async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> Outcome {
     let mut cluster = Cluster::new(3)?;
     let proxies = PeerProxies::in_front_of(&mut cluster).await?;
-    for (node, supported) in cluster.nodes.iter_mut().zip(["2", "2", "1"]) {
+    for (node, supported) in cluster.nodes.iter_mut().zip(["11", "11", "10"]) {
         node.set(SUPPORTED, supported);
+        node.set("upgrade-delay", "0s");
     }
     cluster.start().await?;
     wait::until("the leader knows all versions", TIMEOUT, async || {
         let (_, leader) = cluster.leader(TIMEOUT).await?;
         for member in &leader.members {
-            let expected = if member.name == "m3" { 1 } else { 2 };
+            let expected = if member.name == "m3" { 10 } else { 11 };
             let supported = member.cluster_version_max;
             ensure!(supported == expected, "{} has {supported}", member.name);
         }
@@ -38,13 +40,13 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     })
     .await?;
     tokio::time::sleep(TWO_CHECKS).await;
-    wait_for_version(&cluster, 1).await?;
+    wait_for_version(&cluster, 10).await?;
 
     let last = &mut cluster.nodes[2];
     last.kill()?;
-    last.set(SUPPORTED, "2");
+    last.set(SUPPORTED, "11");
     last.start()?;
-    wait_for_version(&cluster, 2).await?;
+    wait_for_version(&cluster, 11).await?;
 
     // A member writes that an entry is committed only together with a later entry.
     let raised = cluster.leader(TIMEOUT).await?.1.last_index;
@@ -62,11 +64,11 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     // The cluster version is durable, so an older build can't open the data any more.
     let last = &mut cluster.nodes[2];
     last.kill()?;
-    last.set(SUPPORTED, "1");
+    last.set(SUPPORTED, "10");
     last.start()?;
     let status = last.process()?.ended(TIMEOUT).await?;
     assert_eq!(status.code(), Some(14), "{status}");
-    last.set(SUPPORTED, "2");
+    last.set(SUPPORTED, "11");
     last.start()?;
     cluster.wait_until_caught_up(TIMEOUT).await?;
 
@@ -74,7 +76,7 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     let older = (leader + 1) % 3;
     let answer = PeerNotice {
         kind: peer_notice::Kind::Accepted.into(),
-        cluster_version_max: 1,
+        cluster_version_max: 10,
         start: Some(Start::default()),
         ..PeerNotice::default()
     };
@@ -83,7 +85,7 @@ async fn the_cluster_version_is_raised_only_once_every_member_supports_it() -> O
     wait::until("the leader refuses the older member", TIMEOUT, async || {
         let log = node.log();
         ensure!(
-            log.contains("the peer supports only up to 1"),
+            log.contains("supports only up to 10"),
             "the leader hasn't logged the refusal"
         );
         Ok(())

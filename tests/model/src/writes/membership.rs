@@ -37,9 +37,11 @@ pub enum Rule {
     NotJoint,
     /// A change is proposed only when the previous one is committed.
     OneChange,
-    /// A member that has stored a change remembers after a restart that the previous one is committed.
+    /// A member that has stored a change remembers after a restart that the previous one is committed. The
+    /// model assumes this, and the test `a_restarted_member_remembers_the_last_committed_change` shows it for Raft.
     CommitIsStored,
     /// A member exits when it learns of its removal. Otherwise it could acknowledge an entry, and then ignore it in a vote.
+    /// The model assumes this, and the test `a_member_that_knows_of_its_removal_never_votes` shows it for the driver.
     RemovedExits,
 }
 

@@ -255,7 +255,6 @@ impl Cluster {
         driver.step(now, Input::Tick);
         let facts = Facts {
             wall_clock_ms: 0,
-            cluster_version: ClusterVersion::HIGHEST,
             first_lease_deadline_ms: None,
             is_receiving_snapshot: now < node.receives_snapshot_until,
         };

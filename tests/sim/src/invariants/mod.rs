@@ -4,7 +4,6 @@
 mod acknowledged_is_recovered;
 mod durable_promises;
 mod election_safety;
-mod entries_await_their_version;
 mod equal_states;
 mod leader_completeness;
 mod linearizability;
@@ -144,7 +143,6 @@ impl Default for Invariants {
             Box::<acknowledged_is_recovered::AcknowledgedIsRecovered>::default(),
             Box::<durable_promises::DurablePromises>::default(),
             Box::<election_safety::ElectionSafety>::default(),
-            Box::<entries_await_their_version::EntriesAwaitTheirVersion>::default(),
             Box::<equal_states::EqualStates>::default(),
             Box::<leader_completeness::LeaderCompleteness>::default(),
             Box::<linearizability::Linearizability>::default(),

@@ -65,7 +65,7 @@ impl Cluster<'_> {
     pub(super) fn run_with_exits(&mut self) -> Checked {
         let votes = |it: &Process| !it.is_quarantined && !it.has_lost_vote;
         let all_vote = (self.members.iter()).all(|it| it.process.as_deref().is_some_and(votes));
-        if !all_vote || !self.promises.can_compare() {
+        if !all_vote {
             return Ok(());
         }
         self.exits.needs_values = true;
@@ -219,7 +219,6 @@ impl Cluster<'_> {
             Err(ExitRefusal::LeaderDamaged) => self.tally.count(Occurrence::StayForLeader),
             Err(ExitRefusal::Taken(_)) => self.tally.count(Occurrence::StayForOther),
             Err(ExitRefusal::VoteNeeded) => self.tally.count(Occurrence::StayForQuorum),
-            Err(ExitRefusal::ClusterVersion) => {}
         }
         Ok(())
     }

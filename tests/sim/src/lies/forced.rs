@@ -39,7 +39,7 @@ impl Cluster<'_> {
         })?;
         // These files count only in their own lineage.
         (volume.quarantine, volume.record, volume.is_copy) = (None, Record::default(), false);
-        self.promises = Promises::after_forced_recovery(kept, &self.promises);
+        self.promises = Promises::after_forced_recovery(kept);
         self.histories.begin_lineage();
         self.start(at)?;
         if self.members.len() < MEMBERS_MAX {

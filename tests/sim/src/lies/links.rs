@@ -54,7 +54,7 @@ pub(super) struct Answer {
 }
 
 fn is_raft(outgoing: &Outgoing) -> bool {
-    matches!(outgoing, Outgoing::Raft(..) | Outgoing::Stamped(..))
+    matches!(outgoing, Outgoing::Raft(..))
 }
 
 impl Cluster<'_> {
@@ -271,7 +271,7 @@ impl Cluster<'_> {
     }
 
     pub(super) fn send(&mut self, from: usize, to: usize, outgoing: Outgoing) -> Checked {
-        if let Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) = &outgoing {
+        if let Outgoing::Raft(message, ..) = &outgoing {
             self.check_sent(from, message)?;
         }
         let (link, committed) = (*self.link(from, to), self.members[from].volume.committed);

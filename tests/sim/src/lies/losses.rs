@@ -128,7 +128,6 @@ impl Cluster<'_> {
             && !(self.histories).contains(self.members[at].volume.committed, contact.newer)
             && !self.is_loss_reported()
             && !self.was_given_up(contact.newer)
-            && self.promises.can_compare()
     }
 
     /// Called when all faults have ended, and the members have had their time to recover. They have served `history`
@@ -153,19 +152,15 @@ impl Cluster<'_> {
             if let Some(lost) = lost.filter(|_| membership.contains(id(at))) {
                 self.tally.count(Occurrence::ProvenLoss);
                 let is_reported = self.run_until(REPORTING_MAX, Self::is_loss_reported)?;
-                require(
-                    is_reported || !self.promises.can_compare(),
-                    LOSS_IS_REPORTED,
-                    || {
-                        format!(
-                            "a peer has proven to {} that it had held entry {}, but the cluster serves {} without it, \
+                require(is_reported, LOSS_IS_REPORTED, || {
+                    format!(
+                        "a peer has proven to {} that it had held entry {}, but the cluster serves {} without it, \
                          and nobody reports a loss",
-                            id(at),
-                            self.histories.end(lost),
-                            self.histories.end(history)
-                        )
-                    },
-                )?;
+                        id(at),
+                        self.histories.end(lost),
+                        self.histories.end(history)
+                    )
+                })?;
             }
         }
         if self.is_loss_reported() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftery_driver::VolumeStatus;
-use raftery_raft::{DiskRollback, Entry, Instant, LogId, MessageBody, Payload, PeerMessage, Term};
+use raftery_raft::{DiskRollback, Entry, Instant, LogId, MessageBody, PeerMessage, Term};
 use raftery_state::Leadership;
 use raftery_store::{KeyRange, RangeOp};
 
@@ -33,8 +33,6 @@ pub(super) struct Promises {
     pub(super) must_stay_whole: bool,
     /// When a member last started from a restored volume.
     pub(super) restored_at: Instant,
-    /// The lowest term of a last entry on a restored volume.
-    pub(super) restored_term: Option<Term>,
     /// What the volumes that restores have replaced had committed.
     pub(super) replaced: Vec<History>,
     /// Whether a volume has gone back without becoming recognisable as a copy.
@@ -45,8 +43,6 @@ pub(super) struct Promises {
     pub(super) has_quarantined: bool,
     /// The histories with which the cluster has gone on after it had reported a loss.
     pub(super) accepted: Vec<History>,
-    /// The highest term that began without a mark.
-    unmarked_term: Term,
     marks: BTreeMap<Term, Vec<Leadership>>,
     /// When the newest request began that has a response, and the history of that response.
     pub(super) newest_response: (Instant, History),
@@ -58,13 +54,11 @@ impl Default for Promises {
             must_keep: Some(History::default()),
             must_stay_whole: true,
             restored_at: Instant::default(),
-            restored_term: None,
             replaced: Vec::new(),
             has_rollback_in_place: false,
             has_forked: false,
             has_quarantined: false,
             accepted: Vec::new(),
-            unmarked_term: Term(0),
             marks: BTreeMap::new(),
             newest_response: Default::default(),
         }
@@ -73,20 +67,11 @@ impl Default for Promises {
 
 impl Promises {
     /// The new lineage must behave like a cluster that was never restored.
-    pub(super) fn after_forced_recovery(kept: History, before: &Self) -> Self {
+    pub(super) fn after_forced_recovery(kept: History) -> Self {
         Self {
             must_keep: Some(kept),
-            restored_term: before.restored_term,
-            unmarked_term: before.unmarked_term,
             ..Self::default()
         }
-    }
-
-    /// Returns false if histories may have forked in terms that began before cluster version 8. A member can't tell
-    /// all of those apart.
-    pub(super) fn can_compare(&self) -> bool {
-        self.restored_term
-            .is_none_or(|term| self.unmarked_term <= term)
     }
 }
 
@@ -105,9 +90,7 @@ pub(super) fn require(
 impl Cluster<'_> {
     pub(super) fn observe_written(&mut self, entry: &Entry) {
         let (promises, term) = (&mut self.promises, entry.id.term);
-        if entry.payload == Payload::Blank {
-            promises.unmarked_term = promises.unmarked_term.max(term);
-        } else if let Some(mark) = Leadership::of(entry) {
+        if let Some(mark) = Leadership::of(entry) {
             let marks = promises.marks.entry(term).or_default();
             if !marks.contains(&mark) {
                 marks.push(mark);
@@ -142,7 +125,7 @@ impl Cluster<'_> {
                 self.tally.count(Occurrence::Fork);
                 self.promises.has_forked = true;
             }
-            let is_mixed = continuation == Continuation::Mixture && self.promises.can_compare();
+            let is_mixed = continuation == Continuation::Mixture;
             require(!is_mixed, NO_MIXTURE, || {
                 format!("{} commits {} on top of another history", id(at), entry.id)
             })?;
@@ -209,12 +192,7 @@ impl Cluster<'_> {
         };
         let before = process.last_response.replace(response);
         self.check_contacts(at, call, history)?;
-        match before {
-            Some(before) if self.promises.can_compare() => {
-                self.check_one_history(at, before, response)
-            }
-            Some(_) | None => Ok(()),
-        }
+        before.map_or(Ok(()), |it| self.check_one_history(at, it, response))
     }
 
     /// Two histories are served at the same time if a peer's response lies between two responses of this member.
@@ -239,14 +217,10 @@ impl Cluster<'_> {
     pub(super) fn check_not_overwritten(&self, at: usize, snapshot: History) -> Checked {
         let committed = self.members[at].volume.committed;
         let is_kept = self.histories.contains(snapshot, committed);
-        require(
-            is_kept || !self.promises.can_compare(),
-            NOT_OVERWRITTEN,
-            || {
-                let lost = self.histories.end(committed);
-                format!("{} installs a snapshot that lacks its entry {lost}", id(at))
-            },
-        )
+        require(is_kept, NOT_OVERWRITTEN, || {
+            let lost = self.histories.end(committed);
+            format!("{} installs a snapshot that lacks its entry {lost}", id(at))
+        })
     }
 
     pub(super) fn check_sent(&mut self, at: usize, message: &PeerMessage) -> Checked {

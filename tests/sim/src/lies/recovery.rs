@@ -45,11 +45,9 @@ impl Cluster<'_> {
         }
         let has_ended = |it: &Self| it.all_vote() || it.awaits_person() || it.lacks_a_voter();
         let has_ended = self.run_until(RECOVERY_MAX, has_ended)?;
-        require(
-            has_ended || !self.promises.can_compare(),
-            VOTES_RETURN,
-            || format!("long after the cluster has recovered, {}", self.describe()),
-        )?;
+        require(has_ended, VOTES_RETURN, || {
+            format!("long after the cluster has recovered, {}", self.describe())
+        })?;
         // A removed member that knows no peer may run a cluster of its own. A person must stop it before the next change.
         Ok(!self.awaits_person() && !self.have_two_histories())
     }
@@ -112,7 +110,7 @@ impl Cluster<'_> {
         // The member that has proven such a loss may have been quarantined since.
         let is_blocked_by_loss =
             self.promises.has_quarantined && self.promises.replaced.iter().any(is_nowhere);
-        if !self.promises.can_compare() || self.awaits_person() || is_blocked_by_loss {
+        if self.awaits_person() || is_blocked_by_loss {
             return false;
         }
         let is_excused = self.is_loss_reported()

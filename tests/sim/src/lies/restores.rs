@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use raftery_driver::Input;
-use raftery_raft::Term;
 use raftery_state::ClusterVersion;
 
 use super::changes::VOTERS_MAX;
@@ -33,12 +32,6 @@ impl Cluster<'_> {
         };
         self.tally.count(kind);
         self.bootstrap(size)?;
-        let marks = ClusterVersion::MARKS_LEADERSHIPS;
-        if self.rng.u8(0..4) == 0 {
-            self.raise_version(ClusterVersion(marks.0 - 1))?;
-            self.run_with_faults()?;
-            self.tally.count(Occurrence::Upgrade);
-        }
         self.raise_version(ClusterVersion::HIGHEST)?;
         if self.has_changes && self.rng.u8(0..6) == 0 {
             return self.run_without_restore();
@@ -437,17 +430,7 @@ impl Cluster<'_> {
 
     pub(super) fn start_restored(&mut self, at: usize) -> Checked {
         self.start(at)?;
-        let (process, promises) = (self.members[at].process(), &mut self.promises);
-        let term = process.node.driver.raft().last_id().term;
-        promises.restored_at = self.now;
-        // An empty log contradicts no history.
-        if term == Term(0) {
-            return Ok(());
-        }
-        promises.restored_term = Some(promises.restored_term.map_or(term, |it| it.min(term)));
-        if process.node.state.cluster.settings.cluster_version < ClusterVersion::MARKS_LEADERSHIPS {
-            self.tally.count(Occurrence::RestoreBeforeUpgrade);
-        }
+        self.promises.restored_at = self.now;
         Ok(())
     }
 

@@ -137,10 +137,8 @@ impl World<'_> {
         let upgraded_at = self.options.events / 4 * (1 + id.0 % 2);
         if self.settings.is_upgraded_late && self.report.events <= upgraded_at {
             ClusterVersion::FIRST
-        } else if self.options.takes_shortcuts {
-            ClusterVersion::HIGHEST
         } else {
-            ClusterVersion::IDLES
+            ClusterVersion::HIGHEST
         }
     }
 }

@@ -111,18 +111,14 @@ impl World<'_> {
         to: MemberId,
         outgoing: Outgoing,
     ) -> Result<(), BrokenProperty> {
-        if let Outgoing::Raft(message, _) | Outgoing::Stamped(message, ..) = &outgoing {
+        if let Outgoing::Raft(message, ..) = &outgoing {
             self.observe_message(id, message)?;
         }
         let if_unsent = outgoing.input_if_unsent(to);
         let is_sent = match outgoing {
             _ if self.cloud.is_some() => self.send_on_link(id, to, outgoing),
-            Outgoing::Raft(message, _) => {
-                self.route(id, message, None);
-                true
-            }
-            Outgoing::Stamped(message, _, stamp) => {
-                self.route(id, message, Some(stamp));
+            Outgoing::Raft(message, _, stamp) => {
+                self.route(id, message, stamp);
                 true
             }
             Outgoing::Command(data, term) => self.forward(id, to, term, data),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use raftery_raft::MemberId;
-use raftery_state::ClusterVersion;
 
 use super::crash::Crash;
 use super::leases::{LAST_TTL, OUTLIVES_MAX};
@@ -39,9 +38,7 @@ impl World<'_> {
         };
         let used = micros(&mut self.rng, 1_000_000, 3_000_000);
         self.run_for(used)?;
-        let running = self.members[&leader].running.as_ref();
-        let version = running.map(|running| running.node.state.cluster.settings.cluster_version);
-        if !self.leads(leader) || version < Some(ClusterVersion::RESTARTS_LEASES) {
+        if !self.leads(leader) {
             return Ok(false);
         }
         let lasts = micros(&mut self.rng, 2_200_000, 5_000_000);

@@ -10,7 +10,7 @@ use raftery_state::{ClusterVersion, Members, TrialClock, VersionConsent};
 use super::{BrokenProperty, World};
 use crate::queue::Event;
 
-const OLD: ClusterVersion = ClusterVersion::IDLES;
+const OLD: ClusterVersion = ClusterVersion::OLDEST_PEER;
 const NEW: ClusterVersion = ClusterVersion::HIGHEST;
 const PERIOD: Duration = Duration::from_secs(2);
 /// Every fourth start of a member takes the old build again, while that is still possible.

@@ -24,13 +24,13 @@ pub(super) async fn step(
     } = request;
     let position = |at: Option<Position>| at.map_or((0, 0), |at| (at.revision, at.sub));
     let step = match step {
-        None => return Ok(describe(handle, &handle.move_state().await?)),
+        None => return Ok(describe(handle, &handle.imports().move_state().await?)),
         Some(Step::HashRevision(revision)) => {
-            let hash = handle.hash_imported(revision).await?;
+            let hash = handle.imports().hash_imported(revision).await?;
             return Ok(pb::MoveState {
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
-                ..describe(handle, &handle.move_state().await?)
+                ..describe(handle, &handle.imports().move_state().await?)
             });
         }
         Some(Step::Begin(pb::Begin {})) => MoveStep::Begin,
@@ -46,9 +46,14 @@ pub(super) async fn step(
         },
         Some(Step::Seal(seal)) => {
             let urls = seal.source_urls;
-            if !urls.is_empty() && handle.cluster_version() >= ClusterVersion::STORES_SOURCE_URLS {
+            if !urls.is_empty()
+                && handle.view().cluster_version() >= ClusterVersion::STORES_SOURCE_URLS
+            {
                 let step = MoveStep::SourceUrls { attempt, urls };
-                handle.import(ImportStep::Move { source_id, step }).await?;
+                handle
+                    .imports()
+                    .import(ImportStep::Move { source_id, step })
+                    .await?;
             }
             MoveStep::Seal {
                 attempt,
@@ -65,8 +70,11 @@ pub(super) async fn step(
         },
         Some(Step::Cancel(pb::Cancel {})) => MoveStep::Cancel,
     };
-    handle.import(ImportStep::Move { source_id, step }).await?;
-    Ok(describe(handle, &handle.move_state().await?))
+    handle
+        .imports()
+        .import(ImportStep::Move { source_id, step })
+        .await?;
+    Ok(describe(handle, &handle.imports().move_state().await?))
 }
 
 fn describe(handle: &Handle, state: &MoveState) -> pb::MoveState {

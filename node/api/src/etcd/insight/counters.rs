@@ -112,7 +112,7 @@ impl Counters {
             cpu_ms: millis(now.cpu, before.cpu),
             throttled_ms: millis(now.throttled, before.throttled),
             resident_bytes: process::resident_bytes().unwrap_or(0),
-            total_bytes: self.handle.db_bytes(),
+            total_bytes: self.handle.view().db_bytes(),
             revision: self.handle.header().revision,
             memory_refusals: now.memory_refusals.saturating_sub(before.memory_refusals) as u32,
             connection_refusals: (now.connection_refusals)

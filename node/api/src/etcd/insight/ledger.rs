@@ -29,7 +29,7 @@ pub(super) async fn batch_json(handle: &Handle, index: u64) -> Result<String, St
 
 async fn rows(handle: &Handle, from: u64, limit: usize) -> Result<Vec<LedgerRow>, Status> {
     handle.status().ok_or_else(|| handle.not_running())?;
-    let read = handle.ledger_rows(from, limit).await;
+    let read = handle.view().ledger_rows(from, limit).await;
     Ok(read
         .map_err(|error| Status::internal(error.to_string()))?
         .rows)

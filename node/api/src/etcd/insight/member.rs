@@ -19,12 +19,17 @@ pub(super) async fn describe(
     recorder: &Recorder,
 ) -> Result<pb::MemberResponse, RequestError> {
     let handle = client.handle();
-    let confirmed =
-        tokio::time::timeout(handle.health_read_timeout(), handle.linearizable_barrier());
+    let confirmed = tokio::time::timeout(
+        handle.view().health_read_timeout(),
+        handle.linearizable_barrier(),
+    );
     let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
     let raft = handle.status().ok_or_else(|| handle.not_running())?;
-    let (overview, progress) = (handle.local_overview()?, handle.progress());
-    let (store, ledger) = (handle.store_status().await, handle.ledger_status().await);
+    let (overview, progress) = (handle.view().local_overview()?, handle.view().progress());
+    let (store, ledger) = (
+        handle.view().store_status().await,
+        handle.view().ledger_status().await,
+    );
     let members = overview.members.into_iter().map(|(id, record)| pb::Peer {
         id: id.0,
         name: record.name,
@@ -44,8 +49,8 @@ pub(super) async fn describe(
                 }),
             }),
         shedding: shedding(handle).filter(|_| id == raft.id),
-        round_trip_micros: (handle.round_trip(id))
-            .filter(|_| handle.is_connected_to(id))
+        round_trip_micros: (handle.view().round_trip(id))
+            .filter(|_| handle.view().is_connected_to(id))
             .map(|took| took.as_micros() as u64),
         progress: (progress.iter().find(|it| it.id == id && id != raft.id)).map(|it| {
             pb::Progress {
@@ -67,17 +72,20 @@ pub(super) async fn describe(
         term: raft.term.0,
         has_quorum,
         is_open: handle.is_open(),
-        is_sealed: handle.is_sealed().await,
+        is_sealed: handle.imports().is_sealed().await,
         is_serving: handle.availability() == Availability::Serving,
         commit_index: raft.commit.0,
         revision: store.revision,
         compact_revision: store.compact_revision,
         keys: store.keys,
-        total_bytes: handle.db_bytes(),
+        total_bytes: handle.view().db_bytes(),
         live_bytes: store.live_bytes,
         quota_bytes: handle.quota_bytes(),
-        volume_bytes: handle.volume().map_or(0, |volume| volume.total_bytes),
-        volume_free_bytes: handle.volume().map_or(0, |volume| volume.free_bytes),
+        volume_bytes: handle
+            .view()
+            .volume()
+            .map_or(0, |volume| volume.total_bytes),
+        volume_free_bytes: handle.view().volume().map_or(0, |volume| volume.free_bytes),
         alarms: alarms.iter().map(|alarm| alarm.kind.to_string()).collect(),
         export: ledger.mongodb.then(|| pb::Export {
             pending: ledger.pending,
@@ -105,11 +113,11 @@ pub(super) async fn describe(
             is_overwritten: it.is_overwritten,
         }),
         lost_values: handle.lost_values(),
-        stored_memory: Some(handle.stored_memory()),
+        stored_memory: Some(handle.view().stored_memory()),
         versions: Some(handle.versions()),
         skips_peer_names: (handle.config().tls.peer.as_ref())
             .is_some_and(|port| port.requires_client_certificate && !port.verifies_client_address),
-        notices: handle.notices(),
+        notices: handle.view().notices(),
         lost_keys: client.lost_keys(),
         name: handle.config().name.clone(),
         advertised_peer_urls: handle.config().initial_advertise_peer_urls.clone(),
@@ -156,6 +164,6 @@ fn describe_process(
         anonymous_bytes: process::anonymous_bytes(),
         connections: port.connections.get().cast_unsigned(),
         connections_max: Some(port.connections_max.get().cast_unsigned()).filter(|max| *max > 0),
-        pending_sync_micros: handle.pending_sync().as_micros() as u64,
+        pending_sync_micros: handle.view().pending_sync().as_micros() as u64,
     }
 }

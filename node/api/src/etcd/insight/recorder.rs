@@ -105,7 +105,7 @@ impl Recorder {
         let failures = std::mem::take(&mut *self.journal.failures());
         let now = self.counters.read();
         let sample = self.counters.sample(&record.last, &now, failures.total());
-        if let Ok(overview) = self.handle.local_overview() {
+        if let Ok(overview) = self.handle.view().local_overview() {
             let history = &mut record.history;
             let names = overview.members.into_iter().map(|(id, it)| (id.0, it.name));
             history.add(sample, shedding(&self.handle), names.collect());

@@ -3,7 +3,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raftery_raft::{
     ConfChange, DiskRollback, Entry, HardState, Heartbeat, LogIndex, Membership, PROMISE_MAX,
-    PersistSeq, Raft, RaftConfig, RecoveredState, Term,
+    Payload, PersistSeq, Raft, RaftConfig, RecoveredState, Term,
 };
 use raftery_state::{ImportSource, ImportStep, LogRetention};
 
@@ -87,7 +87,6 @@ fn grants(driver: &mut Driver<Nobody>, second: u64, input: Input<Nobody>) -> boo
     let (now, mut effects) = (Instant(Duration::from_secs(second)), Vec::new());
     let facts = Facts {
         wall_clock_ms: 0,
-        cluster_version: ClusterVersion::HIGHEST,
         first_lease_deadline_ms: None,
         is_receiving_snapshot: false,
     };
@@ -95,7 +94,7 @@ fn grants(driver: &mut Driver<Nobody>, second: u64, input: Input<Nobody>) -> boo
     driver.end_turn(now, facts);
     driver.take_effects(&mut effects);
     effects.iter().any(|effect| {
-        matches!(effect, Effect::Send(_, Outgoing::Raft(message, _)) if matches!(
+        matches!(effect, Effect::Send(_, Outgoing::Raft(message, ..)) if matches!(
             message.body,
             MessageBody::PreVoteResponse { granted: true } | MessageBody::VoteResponse { granted: true }
         ))
@@ -114,6 +113,23 @@ fn a_leader_that_fails_early_lets_no_old_candidate_win() {
     }
     assert!(!grants(&mut driver, 3, asks(8)));
     assert!(grants(&mut driver, 3, asks(9)));
+}
+
+#[test]
+fn a_member_that_knows_of_its_removal_never_votes() {
+    for (id, votes) in [(MemberId(2), true), (MemberId(1), false)] {
+        let mut driver = start(1);
+        let append = MessageBody::Append {
+            prev: at(2),
+            entries: vec![Entry {
+                id: at(3),
+                payload: Payload::ConfChange(ConfChange::Remove { id }),
+            }],
+            commit: LogIndex(3),
+        };
+        driver.step(Instant::default(), message(2, 2, append));
+        assert_eq!(grants(&mut driver, 9, asks(3)), votes, "{id} is removed");
+    }
 }
 
 fn stamp(index: u64) -> Stamp {

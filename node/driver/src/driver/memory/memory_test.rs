@@ -78,7 +78,6 @@ fn commit(driver: &mut Driver<Patient>, now: &mut Instant) -> usize {
         *now = *now + Duration::from_millis(1);
         let facts = Facts {
             wall_clock_ms: 0,
-            cluster_version: ClusterVersion::HIGHEST,
             first_lease_deadline_ms: None,
             is_receiving_snapshot: false,
         };

@@ -20,7 +20,7 @@ impl ScratchState {
     pub(crate) fn open(data_dir: &Path, durable: LogIndex) -> Result<Self, StateError> {
         let (files, options) = (Overlay::default(), StoreOptions::default());
         let version = ClusterVersion::HIGHEST;
-        let state = State::open_reaching(files.clone(), data_dir, options, version, durable.0)?;
+        let state = State::open(files.clone(), data_dir, options, version, durable.0)?;
         Ok(Self { state, files })
     }
 

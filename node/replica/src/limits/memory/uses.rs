@@ -15,7 +15,6 @@ pub(super) const RESERVE_PARTS: u64 = 256;
 
 /// A purpose for which clients hold memory. Each has a pool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MemoryUse {
     /// Answers that are reserved before they are read.
     Answers,

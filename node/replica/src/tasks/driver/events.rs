@@ -185,8 +185,7 @@ impl DriverTask {
 
     pub(super) fn on_peer_event(&mut self, event: PeerEvent) -> Option<ExitReason> {
         let input = match event {
-            PeerEvent::Message(message) => DriverInput::Message(message),
-            PeerEvent::Stamped(message, stamp) => DriverInput::Stamped(message, stamp),
+            PeerEvent::Message(message, stamp) => DriverInput::of_message(message, stamp),
             PeerEvent::Committed(peer, stamp) => DriverInput::PeerCommitted(peer, stamp),
             PeerEvent::Holds(peer, held) => DriverInput::PeerHolds(peer, held),
             PeerEvent::Witnessed { by, statement, url } => {

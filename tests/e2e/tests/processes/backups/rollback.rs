@@ -34,17 +34,11 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds an earlier release: CASE=rollback-63ef9bf make soak"]
 async fn an_upgrade_from_63ef9bf_is_rolled_back_by_default() -> Outcome {
-    Ok(upgrade_and_roll_back("63ef9bf", 10, None).await?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds an earlier release: CASE=rollback-2722d14 make soak"]
-async fn an_upgrade_from_2722d14_is_rolled_back_with_a_delay() -> Outcome {
-    Ok(upgrade_and_roll_back("2722d14", 7, Some("1h")).await?)
+    Ok(upgrade_and_roll_back("63ef9bf", 10).await?)
 }
 
 /// `version` is the highest cluster version of the release.
-async fn upgrade_and_roll_back(commit: &str, version: u32, delay: Option<&str>) -> Result<()> {
+async fn upgrade_and_roll_back(commit: &str, version: u32) -> Result<()> {
     let (old_node, old_cli) = released_programs(commit).await?;
     let (mut cluster, mongodb) = (quick_cluster(3)?, MongodbServer::start()?);
     cluster.set("segment-bytes", &SEGMENT_BYTES.to_string());
@@ -52,14 +46,8 @@ async fn upgrade_and_roll_back(commit: &str, version: u32, delay: Option<&str>) 
     let uri_file = cluster.directory().join("mongodb-uri");
     let downgrade = |node: &mut Node| {
         node.executable = Some(old_node.clone());
-        node.unset("upgrade-delay");
     };
-    let upgrade = |node: &mut Node| {
-        node.executable = None;
-        if let Some(delay) = delay {
-            node.set("upgrade-delay", delay);
-        }
-    };
+    let upgrade = |node: &mut Node| node.executable = None;
     cluster.nodes.iter_mut().for_each(downgrade);
     cluster.start().await?;
     wait_for_version(&cluster, version).await?;

@@ -181,9 +181,9 @@ async fn users_see_only_their_prefixes_and_change_nothing() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_wait_until_the_last_member_is_upgraded() -> Outcome {
+async fn rules_wait_for_their_cluster_version() -> Outcome {
     let mut cluster = Cluster::new(2)?;
-    cluster.nodes[1].set("test-cluster-version-max", "8");
+    cluster.set("test-cluster-version-max", "8");
     cluster.start().await?;
     let (node, rule) = (&cluster.nodes[0], tenants(None, Some(0)));
     assert_fails(
@@ -195,9 +195,11 @@ async fn rules_wait_until_the_last_member_is_upgraded() -> Outcome {
     let report = node.admin()?.status().await?.prefix_quotas;
     assert!(report.is_some_and(|it| !it.is_enabled));
 
-    cluster.nodes[1].kill()?;
-    cluster.nodes[1].unset("test-cluster-version-max");
-    cluster.nodes[1].start()?;
+    for node in &mut cluster.nodes {
+        node.kill()?;
+        node.unset("test-cluster-version-max");
+        node.start()?;
+    }
     set(&cluster, rule.clone()).await?;
     for node in &cluster.nodes {
         // One of the two forwards the change.

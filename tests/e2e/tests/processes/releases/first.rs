@@ -124,7 +124,7 @@ async fn members_of_e2a9e84_and_new_ones_leave_each_other_alone() -> Outcome {
             ensure!(
                 cluster.nodes[replaced]
                     .log()
-                    .contains("runs the release e2a9e84")
+                    .contains("runs a release before 0.11.0")
             );
             Ok(())
         })

@@ -29,13 +29,13 @@ const TTL_S: i64 = 10;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds an earlier release: CASE=upgrade make soak"]
 async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
-    Ok(upgrade_from(&newest_release().await?).await?)
+    Ok(upgrade_from(&newest_release().await?, None).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds an earlier release: CASE=upgrade-oldest make soak"]
-async fn members_of_c1f489c_are_upgraded_and_taken_back() -> Outcome {
-    Ok(upgrade_from("c1f489c").await?)
+#[ignore = "builds an earlier release: CASE=upgrade make soak"]
+async fn members_at_a_held_version_are_upgraded_one_by_one_and_back() -> Outcome {
+    Ok(upgrade_from("63ef9bf", Some("7")).await?)
 }
 
 /// Returns the newest of the commits that `tests/releases` records.
@@ -63,13 +63,24 @@ async fn newest_release() -> Result<String> {
     Ok(newest.trim().to_owned())
 }
 
-async fn upgrade_from(release: &str) -> Result<()> {
+/// With `held`, the release keeps this cluster version by a trial without end.
+async fn upgrade_from(release: &str, held: Option<&str>) -> Result<()> {
     let mut build = Command::new(checkout("hack/released-node.sh"));
     let released = PathBuf::from(process::run(build.arg(release)).await?.trim());
     let mut cluster = Cluster::new(3)?;
     for node in &mut cluster.nodes {
         node.executable = Some(released.clone());
         node.set("segment-bytes", &SEGMENT_BYTES.to_string());
+    }
+    if let Some(held) = held {
+        cluster.set("test-cluster-version-max", held);
+        cluster.start().await?;
+        wait_for_version(&cluster, ClusterVersion(held.parse()?)).await?;
+        for node in &mut cluster.nodes {
+            node.kill()?;
+            node.unset("test-cluster-version-max");
+            node.set("upgrade-delay", "never");
+        }
     }
     cluster.start().await?;
     // Meanwhile the leader raises the cluster version to the highest one of the release.

@@ -137,10 +137,10 @@ fn a_search_in_parts_finds_the_same_history() -> Outcome {
         ..Options::default()
     };
     let whole = Prepared::open(file.path(), options, |_, _| {})?;
-    let expected = whole.without_history()?.map(|it| it.source);
+    let expected = whole.without_history(u64::MAX)?.map(|it| it.source);
     assert_eq!(expected.map(|it| it.records), Some(1_000));
     for (limit_bytes, expected) in [(400_000, expected), (120_000, expected), (40_000, None)] {
-        let live = whole.without_history_within(limit_bytes)?;
+        let live = whole.without_history(limit_bytes)?;
         assert_eq!(live.map(|it| it.source), expected);
     }
     Ok(())

@@ -30,17 +30,6 @@ async fn too_many_users_are_imported_only_when_dropped() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_an_old_member_takes_no_users() -> Outcome {
-    let mut cluster = Cluster::new(2)?;
-    let file = write_snapshot(cluster.directory(), 1, false)?;
-    cluster.nodes[1].set("test-cluster-version-max", "3");
-    start_waiting(&mut cluster).await?;
-    let cause = "older than Raftery 0.6.0. Upgrade all members, or add --drop-users";
-    check_dropped_only_on_request(&cluster, &file, cause).await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn founders_must_agree_on_the_users() -> Outcome {
     let mut cluster = Cluster::new(2)?;
     for count in [1, 2] {

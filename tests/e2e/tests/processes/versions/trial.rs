@@ -19,15 +19,18 @@ use crate::incident::unwrapped;
 
 const DELAY: &str = "upgrade-delay";
 const TRIAL_SECONDS: &str = "raftery_upgrade_trial_seconds";
-/// The highest cluster version of the release 0.10.0.
-const OLD: u32 = 7;
+/// The highest cluster version of the release 0.12.0.
+const OLD: u32 = 10;
 const HIGHEST: u32 = ClusterVersion::HIGHEST.0;
 /// The password of all users.
 const PASSWORD: &str = "secret";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn by_default_only_versions_above_ten_are_held() -> Outcome {
-    let mut cluster = start_old(1).await?;
+async fn only_versions_above_ten_are_held() -> Outcome {
+    let mut cluster = Cluster::new(1)?;
+    cluster.set(SUPPORTED, "7");
+    cluster.start().await?;
+    wait_for_version(&cluster, 7).await?;
     let upgraded = Timestamp::now();
     restart_all(&mut cluster, |node| node.unset(SUPPORTED))?;
     wait_for_trial(&cluster, 10, Some(HIGHEST)).await?;
@@ -112,8 +115,8 @@ async fn an_upgrade_under_load_is_rolled_back_and_repeated() -> Outcome {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn root_ends_a_trial_with_the_printed_command() -> Outcome {
-    const QUOTAS: u32 = ClusterVersion::PREFIX_QUOTAS.0;
-    const SET_QUOTA: &str = "quota set shop --prefix /shop/ --keys 9 --user root";
+    // A node can claim a version that no release has yet.
+    const NEXT: u32 = HIGHEST + 1;
     let mut cluster = start_old(3).await?;
     let mut client = connect(&cluster.nodes[0].client_url(), None).await?;
     for user in ["guest", "root"] {
@@ -121,21 +124,17 @@ async fn root_ends_a_trial_with_the_printed_command() -> Outcome {
     }
     client.user_grant_role("root", "root").await?;
     client.auth_enable().await?;
-    restart_all(&mut cluster, |node| {
-        node.set(SUPPORTED, &QUOTAS.to_string());
-        node.set(DELAY, "never");
-    })?;
-    wait_for_trial(&cluster, OLD, Some(QUOTAS)).await?;
+    restart_all(&mut cluster, upgrade_with("never"))?;
+    wait_for_trial(&cluster, OLD, Some(HIGHEST)).await?;
 
     let follower = find_follower(&cluster).await?;
     let node = &cluster.nodes[follower];
-    assert_refused(raftery(node, SET_QUOTA).await, "raftery upgrade --finalize");
-    let trial = json!({ "next": QUOTAS, "endsAt": null });
-    let expected = json!({ "current": OLD, "oldestRelease": "0.10.0", "trial": trial });
+    let trial = json!({ "next": HIGHEST, "endsAt": null });
+    let expected = json!({ "current": OLD, "oldestRelease": "0.11.0", "trial": trial });
     assert_eq!(status_json(node, "--user root").await?, expected);
     let shown = raftery(node, "status --user root").await?;
     let line =
-        "cluster version 7, which needs release 0.10.0 or later; on trial until it is finalized";
+        "cluster version 10, which needs release 0.11.0 or later; on trial until it is finalized";
     assert!(unwrapped(&shown).contains(line), "{shown}");
     let printed = shown.split('`').find(|it| it.contains("--finalize"));
     let printed = printed.with_context(|| shown.clone())?;
@@ -143,17 +142,19 @@ async fn root_ends_a_trial_with_the_printed_command() -> Outcome {
     assert_refused(shell(printed).await, "no terminal");
     let as_guest = raftery(node, "upgrade --finalize --yes --user guest").await;
     assert_refused(as_guest, "the role root");
-    wait_for_trial(&cluster, OLD, Some(QUOTAS)).await?;
+    wait_for_trial(&cluster, OLD, Some(HIGHEST)).await?;
     let ended = shell(&format!("{printed} --yes")).await?;
-    for text in ["from 7 to 9, which cannot be undone", "The trial has ended"] {
+    for text in [
+        "from 10 to 11, which cannot be undone",
+        "The trial has ended",
+    ] {
         assert!(ended.contains(text), "{ended}");
     }
-    wait_for_trial(&cluster, QUOTAS, None).await?;
-    raftery(node, SET_QUOTA).await?;
+    wait_for_trial(&cluster, HIGHEST, None).await?;
 
     // The next trial cannot end while a member is absent.
-    restart_all(&mut cluster, upgrade_with("never"))?;
-    wait_for_trial(&cluster, QUOTAS, Some(HIGHEST)).await?;
+    restart_all(&mut cluster, |node| node.set(SUPPORTED, &NEXT.to_string()))?;
+    wait_for_trial(&cluster, HIGHEST, Some(NEXT)).await?;
     let absent = find_follower(&cluster).await?;
     cluster.nodes[absent].kill()?;
     wait::until("the leader misses the member", TIMEOUT, async || {
@@ -167,9 +168,9 @@ async fn root_ends_a_trial_with_the_printed_command() -> Outcome {
     let refused = raftery(&cluster.nodes[(absent + 1) % 3], finalize).await;
     assert_refused(refused, "a member is not connected");
     cluster.nodes[absent].start()?;
-    wait_for_trial(&cluster, QUOTAS, Some(HIGHEST)).await?;
+    wait_for_trial(&cluster, HIGHEST, Some(NEXT)).await?;
     raftery(&cluster.nodes[find_follower(&cluster).await?], finalize).await?;
-    wait_for_trial(&cluster, HIGHEST, None).await?;
+    wait_for_trial(&cluster, NEXT, None).await?;
     Ok(())
 }
 

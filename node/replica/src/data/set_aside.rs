@@ -16,14 +16,14 @@ use std::path::Path;
 
 use raftery_config::{ClusterStart, NodeConfig, Remedy, SET_ASIDE_FILE, shell_path};
 use raftery_fs::{Fs, RealFs, path_error};
-use raftery_replica::start::wal_dir;
-use raftery_replica::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE, VOLUME_RECORD_FILE};
 use tracing::warn;
 
-use crate::import::Arrival;
-use crate::incarnation::INCARNATION_FILE;
-use crate::listing::{has_etcd_database, is_numbered, names_in, unused_path};
-use crate::marker::{RECORD_FILE, RETIRED_DIR};
+use super::arrival::Arrival;
+use super::incarnation::INCARNATION_FILE;
+use super::listing::{has_etcd_database, is_numbered, names_in, unused_path};
+use super::marker::{RECORD_FILE, RETIRED_DIR};
+use crate::start::wal_dir;
+use crate::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE, VOLUME_RECORD_FILE};
 
 const UNFINISHED_DIR: &str = "set-aside.new";
 /// The files of one member, besides its log. Certificates and the reserved space serve the next member too.
@@ -32,7 +32,7 @@ const OWN_NAMES: [&str; 16] = [
     RETIRED_DIR,
     RECORD_FILE,
     INCARNATION_FILE,
-    crate::kept_overrides::RECORD_FILE,
+    super::kept_overrides::RECORD_FILE,
     BOOT_COUNT_FILE,
     FORCED_LINEAGE_FILE,
     VOLUME_RECORD_FILE,
@@ -47,13 +47,13 @@ const OWN_NAMES: [&str; 16] = [
 ];
 
 /// Returns the command that moves etcd's directory `member` out of the way.
-pub(crate) fn move_member_command(dir: &Path) -> String {
+pub fn move_member_command(dir: &Path) -> String {
     let paths = [dir.join("member"), unused_path(&RealFs, dir, "member.old")];
     format!("mv {} {}", shell_path(&paths[0]), shell_path(&paths[1]))
 }
 
 /// Adds the steps after which the next start has no data, and imports none from the data directory.
-pub(crate) fn add_steps_to_empty(remedy: Remedy, dir: &Path) -> Remedy {
+pub fn add_steps_to_empty(remedy: Remedy, dir: &Path) -> Remedy {
     let remedy = match Arrival::find(dir) {
         Some(_) => remedy.run(move_member_command(dir)),
         None => remedy,
@@ -62,14 +62,14 @@ pub(crate) fn add_steps_to_empty(remedy: Remedy, dir: &Path) -> Remedy {
 }
 
 /// Sets the data aside.
-pub(crate) fn run<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<()> {
+pub fn run<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<()> {
     let order = config.data_dir.join(SET_ASIDE_FILE);
     fs.create(&order).map_err(path_error("create", &order))?;
     run_if_ordered(fs, config)
 }
 
 /// Carries out an order, or completes an interrupted one.
-pub(crate) fn run_if_ordered<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<()> {
+pub fn run_if_ordered<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<()> {
     let dir = &config.data_dir;
     let is_ordered =
         names_in(fs, dir).is_ok_and(|names| names.iter().any(|it| it == SET_ASIDE_FILE));

@@ -8,9 +8,10 @@ use std::io;
 use std::path::Path;
 
 use raftery_fs::{Fs, path_error, small};
-use raftery_replica::identity::random_id;
 
-pub(crate) const INCARNATION_FILE: &str = "incarnation";
+use crate::identity::random_id;
+
+pub(super) const INCARNATION_FILE: &str = "incarnation";
 /// The second line of the incarnation file, once the node has an identity.
 const USED_MARK: &str = "used";
 
@@ -27,23 +28,14 @@ struct Incarnation {
 /// mistaken for the old member.
 ///
 /// `prepare` is called with a new incarnation before that is written.
-pub(crate) fn load_or_create<F: Fs>(
-    fs: &F,
-    data_dir: &Path,
-    has_log: bool,
-    prepare: impl FnOnce(u64) -> io::Result<()>,
-) -> io::Result<u64> {
+pub fn load_or_create<F: Fs>(fs: &F, data_dir: &Path, has_log: bool) -> io::Result<u64> {
     fs.create_dir_all(data_dir)
         .map_err(path_error("create", data_dir))?;
     let id = match load_incarnation(fs, data_dir)? {
         Some(Incarnation { id, is_used: true }) if has_log => return Ok(id),
         // An earlier process may have ended before it marked the incarnation, or before it synced it.
         Some(Incarnation { id, is_used: false }) => id,
-        Some(_) | None => {
-            let id = random_id()?;
-            prepare(id)?;
-            id
-        }
+        Some(_) | None => random_id()?,
     };
     write_incarnation(
         fs,
@@ -58,12 +50,12 @@ pub(crate) fn load_or_create<F: Fs>(
 }
 
 /// Records durably that the node has a log. The member must not start before.
-pub(crate) fn mark_incarnation_used<F: Fs>(fs: &F, data_dir: &Path, id: u64) -> io::Result<()> {
+pub fn mark_incarnation_used<F: Fs>(fs: &F, data_dir: &Path, id: u64) -> io::Result<()> {
     write_incarnation(fs, data_dir, &Incarnation { id, is_used: true })
 }
 
 /// Returns the incarnation of the disk, if its file is readable.
-pub(crate) fn read<F: Fs>(fs: &F, data_dir: &Path) -> Option<u64> {
+pub fn read<F: Fs>(fs: &F, data_dir: &Path) -> Option<u64> {
     Some(load_incarnation(fs, data_dir).ok()??.id)
 }
 
@@ -122,10 +114,6 @@ mod tests {
     use raftery_fs::{MemFs, RealFs};
 
     use super::*;
-
-    fn load_or_create<F: Fs>(fs: &F, data_dir: &Path, has_log: bool) -> io::Result<u64> {
-        super::load_or_create(fs, data_dir, has_log, |_| Ok(()))
-    }
 
     fn dir() -> &'static Path {
         Path::new("/data/raftery")

@@ -8,29 +8,30 @@ use std::path::Path;
 
 use raftery_config::NodeConfig;
 use raftery_fs::{RealFs, small};
-use raftery_replica::BOOT_COUNT_FILE;
-use raftery_replica::handle::Handle;
 use tracing::warn;
 
-pub(crate) const RECORD_FILE: &str = "kept-overrides";
+use crate::BOOT_COUNT_FILE;
+use crate::handle::Handle;
+
+pub(super) const RECORD_FILE: &str = "kept-overrides";
 /// Stands for all settings.
 const ALL: &str = "*";
 
 /// Returns true if the last start in this data directory may have used the override of `key`.
-pub(crate) fn is_kept(dir: &Path, key: &str) -> bool {
+pub fn is_kept(dir: &Path, key: &str) -> bool {
     kept(dir).iter().any(|it| it == key || it == ALL)
 }
 
 /// Carries the record over to this start, which may still fail. Must be called before the member counts the start.
 /// Returns its number.
-pub(crate) fn begin_start(dir: &Path) -> u64 {
+pub fn begin_start(dir: &Path) -> u64 {
     let start = starts(dir).saturating_add(1);
     write(dir, start, kept(dir));
     start
 }
 
 /// Forgets the overrides without which the member has opened its ports.
-pub(crate) fn finish_start(config: &NodeConfig, start: u64) {
+pub fn finish_start(config: &NodeConfig, start: u64) {
     let keys = config.kept_overrides.iter().map(|it| it.key.clone());
     write(&config.data_dir, start, keys.collect());
 }
@@ -53,7 +54,7 @@ fn write(dir: &Path, start: u64, keys: Vec<String>) {
 }
 
 /// Reports the harmful overrides that are in use as a fault in the member's status.
-pub(crate) fn report(handle: &Handle) {
+pub fn report(handle: &Handle) {
     let config = handle.config();
     let used = config
         .kept_overrides
@@ -61,7 +62,7 @@ pub(crate) fn report(handle: &Handle) {
         .chain(&config.harmful_overrides);
     let texts = Vec::from_iter(used.map(|it| format!("{it}.")));
     if !texts.is_empty() {
-        handle.raise_notice(
+        handle.view().raise_notice(
             "the configuration file is overridden unsafely",
             texts.join(" "),
         );

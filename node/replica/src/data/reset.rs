@@ -17,42 +17,44 @@ use std::path::Path;
 
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{Fs, RealFs, path_error};
-use raftery_replica::error::StartError;
-use raftery_replica::reserve::make_room_to_start;
-use raftery_replica::start::wal_dir;
 use raftery_wal::{LogContents, WalError};
 use tracing::warn;
 
-use crate::error::RunError;
-use crate::incarnation::{self, INCARNATION_FILE};
+use super::incarnation::{self, INCARNATION_FILE};
+use super::refusal::DataDirError;
+use crate::error::StartError;
+use crate::reserve::make_room_to_start;
+use crate::start::wal_dir;
 
 const FLAG: &str = "--reset-data-of=";
 const MARKER_FILE: &str = "reset-in-progress";
 
 /// Names the data to erase. A directory that was reset matches neither list, so a repeated order does nothing.
 #[derive(Debug)]
-pub(crate) struct ResetOrder {
+pub struct ResetOrder {
     cluster_ids: Vec<u64>,
     /// Identifies the disks whose log is missing or unreadable.
     incarnations: Vec<u64>,
 }
 
+/// The order is malformed, or this node cannot carry it out.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{FLAG}CLUSTER_IDS/INCARNATIONS is reserved for the operator. It takes two lists of hexadecimal IDs, requires \
      --managed, and does not support --wal-dir"
 )]
-pub(crate) struct InvalidOrder;
+pub struct InvalidOrder;
 
 impl ResetOrder {
     /// Removes the order from the command line, and returns its text.
-    pub(crate) fn take(arguments: &mut Vec<OsString>) -> Option<String> {
+    pub fn take(arguments: &mut Vec<OsString>) -> Option<String> {
         let text = |argument: &OsString| Some(argument.to_str()?.strip_prefix(FLAG)?.to_owned());
         let index = arguments.iter().position(|it| text(it).is_some())?;
         text(&arguments.remove(index))
     }
 
-    pub(crate) fn parse(text: &str, config: &NodeConfig) -> Result<Self, InvalidOrder> {
+    /// Reads the result of [`ResetOrder::take`].
+    pub fn parse(text: &str, config: &NodeConfig) -> Result<Self, InvalidOrder> {
         let ids = |list: &str| -> Result<Vec<u64>, InvalidOrder> {
             list.split_terminator(',')
                 .map(|id| u64::from_str_radix(id, 16).map_err(|_| InvalidOrder))
@@ -79,19 +81,17 @@ impl ResetOrder {
 }
 
 /// Carries out the order if it names this data, or completes an interrupted reset.
-pub(crate) fn run(config: &NodeConfig, order: Option<&ResetOrder>) -> Result<(), RunError> {
+pub fn run(config: &NodeConfig, order: Option<&ResetOrder>) -> Result<(), DataDirError> {
     let dir = &config.data_dir;
     if !(is_supported(config) && is_begun(&RealFs, dir)) {
         let Some(order) = order else { return Ok(()) };
-        make_room_to_start(&RealFs, dir)
-            .map_err(path_error("make room in", dir))
-            .map_err(RunError::DataDir)?;
+        make_room_to_start(&RealFs, dir).map_err(path_error("make room in", dir))?;
         if !order.matches(config)? {
             return Ok(());
         }
     }
     warn!(dir = %dir.display(), "erasing the data from before the restore in place");
-    erase(&RealFs, dir).map_err(RunError::DataDir)
+    Ok(erase(&RealFs, dir)?)
 }
 
 fn is_supported(config: &NodeConfig) -> bool {

@@ -3,23 +3,25 @@
 use raftery_config::NodeConfig;
 use raftery_fs::RealFs;
 use raftery_raft::Payload;
-use raftery_replica::start::wal_dir;
 use raftery_state::{Change, ClusterState, State};
 use raftery_wal::{LogContents, WalIdentity};
 
+use crate::start::wal_dir;
+
+/// What is readable of a stopped member.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub struct Stored {
     /// `None` if the log is missing.
-    pub(crate) identity: Option<WalIdentity>,
+    pub identity: Option<WalIdentity>,
     /// The state in the store, with the membership changes of all later entries.
-    pub(crate) cluster: ClusterState,
+    pub cluster: ClusterState,
     /// The revision of the store.
-    pub(crate) revision: i64,
+    pub revision: i64,
 }
 
 impl Stored {
     /// Returns `None` if the files are unreadable or in use. This reads the whole store, and blocks.
-    pub(crate) fn read(config: &NodeConfig) -> Option<Self> {
+    pub fn read(config: &NodeConfig) -> Option<Self> {
         let log = LogContents::read(&RealFs, &wal_dir(config)).ok()?;
         let store = State::<RealFs>::salvage(&RealFs, &config.data_dir).ok()?;
         let (mut cluster, applied, revision) = match store {
@@ -47,7 +49,7 @@ impl Stored {
     }
 
     /// Returns true if the cluster has no other member, not even a learner.
-    pub(crate) fn is_sole_member(&self) -> bool {
+    pub fn is_sole_member(&self) -> bool {
         self.cluster.members.len() == 1
     }
 }

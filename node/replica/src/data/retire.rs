@@ -8,11 +8,11 @@ use raftery_fs::{Fs, RealFs};
 use tracing::{info, warn};
 
 use super::arrival::Arrival;
-use crate::marker::{self, NOTE, RETIRED_DIR};
+use super::marker::{self, NOTE, RETIRED_DIR};
 
 /// Renames `member` if it was imported, and puts a file in its place. Without that file, etcd would found an empty
 /// cluster. Completes what a crash has interrupted.
-pub(super) fn set_etcd_aside(config: &NodeConfig) {
+pub fn set_etcd_aside(config: &NodeConfig) {
     let dir = &config.data_dir;
     let is_source = Arrival::find(dir) == Some(Arrival::Source);
     let changed = rename_and_block(dir, is_source);

@@ -20,29 +20,29 @@ use raftery_config::shell_path;
 use raftery_fs::{Fs, FsFile, small};
 use tracing::warn;
 
-use crate::listing::has_etcd_database;
+use super::listing::has_etcd_database;
 
 /// The name of etcd's directory `member` after an import.
-pub(crate) const RETIRED_DIR: &str = "member.imported";
-pub(crate) const RECORD_FILE: &str = "member-marker";
+pub(super) const RETIRED_DIR: &str = "member.imported";
+pub(super) const RECORD_FILE: &str = "member-marker";
 /// The name explains a copy of the directory even if nobody opens the file.
 const MARKER_FILE: &str = "NO-DATA-HERE.txt";
 const STAMP_BYTES: usize = 16;
 const NOTE_START: &str = "Raftery";
 /// The text of the marker, which the stamp follows.
-pub(crate) const NOTE: &str = "\
+pub(super) const NOTE: &str = "\
 Raftery keeps no data in `member`. A copy of it is NOT a backup, and deleting it does not empty the node.
 The data is in the rest of the data directory. To make a backup, run `raftery snapshot save FILE`.
 After an import, etcd's old data is in member.imported, and the file `member` keeps etcd from starting here.
 ";
 
 /// Returns true if the directory had a marker at the last start.
-pub(crate) fn is_required<F: Fs>(fs: &F, dir: &Path) -> bool {
+pub fn is_required<F: Fs>(fs: &F, dir: &Path) -> bool {
     recorded_stamp(fs, dir).is_some()
 }
 
 /// Returns true if the directory had a marker at the last start, and that was deleted or replaced.
-pub(crate) fn is_lost<F: Fs>(fs: &F, dir: &Path) -> bool {
+pub fn is_lost<F: Fs>(fs: &F, dir: &Path) -> bool {
     let Some(stamp) = recorded_stamp(fs, dir) else {
         return false;
     };
@@ -56,12 +56,12 @@ pub(crate) fn is_lost<F: Fs>(fs: &F, dir: &Path) -> bool {
 }
 
 /// Returns the command after which the next start writes the marker again. Unlike a new file, it keeps the owner.
-pub(crate) fn renewal_command(dir: &Path) -> String {
+pub fn renewal_command(dir: &Path) -> String {
     format!("truncate -s 0 {}", shell_path(&dir.join(RECORD_FILE)))
 }
 
 /// Writes a marker with a new stamp if the directory `is_blank`, or has a record. A failure does not stop the start.
-pub(crate) fn renew<F: Fs>(fs: &F, dir: &Path, is_blank: bool) {
+pub fn renew<F: Fs>(fs: &F, dir: &Path, is_blank: bool) {
     if let Err(error) = write(fs, dir, is_blank) {
         warn!(
             %error,

@@ -9,14 +9,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use raftery_fs::{RealFs, small};
-use raftery_replica::BOOT_COUNT_FILE;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use crate::BOOT_COUNT_FILE;
+
 const NOTE_FILE: &str = "etcd-seen";
 
+/// What etcd's directory is to this member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Arrival {
+pub enum Arrival {
     /// The member began with this data.
     Source,
     /// The member has started beside it before.
@@ -38,7 +40,7 @@ struct Note {
 
 impl Arrival {
     /// Returns `None` if the data directory has no database of etcd.
-    pub(crate) fn find(dir: &Path) -> Option<Self> {
+    pub fn find(dir: &Path) -> Option<Self> {
         let database = database(dir)?;
         let note = read(dir, NOTE_FILE).and_then(|it| serde_json::from_slice::<Note>(&it).ok());
         Some(match note {
@@ -53,7 +55,7 @@ impl Arrival {
     }
 
     /// Notes what lies in the data directory of a member that has started. A source stays one.
-    pub(crate) fn note(dir: &Path, is_source: bool) {
+    pub fn note(dir: &Path, is_source: bool) {
         let note = Note {
             boot_count: read(dir, BOOT_COUNT_FILE),
             database: database(dir).as_ref().map(stamp),

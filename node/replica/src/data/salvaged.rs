@@ -9,13 +9,13 @@ use raftery_config::{BUMP_FLAG, ClusterStart, ClusterState, NodeConfig, Remedy, 
 use raftery_fs::{Fs, RealFs};
 use tracing::{info, warn};
 
-use crate::listing::{names_in, unused_path};
+use super::listing::{names_in, unused_path};
 
 const PREFIX: &str = "salvaged-";
 
 /// Returns the salvaged file and the remedies, if a node without data and without an import would bootstrap an empty
 /// cluster beside it.
-pub(crate) fn find_forgotten(config: &NodeConfig) -> Option<(PathBuf, String)> {
+pub(super) fn find_forgotten(config: &NodeConfig) -> Option<(PathBuf, String)> {
     let ClusterStart::Static {
         state: ClusterState::New,
         ..
@@ -36,7 +36,7 @@ pub(crate) fn find_forgotten(config: &NodeConfig) -> Option<(PathBuf, String)> {
 }
 
 /// Renames the file of a finished import, if it is salvaged data.
-pub(crate) fn retire(config: &NodeConfig) {
+pub fn retire(config: &NodeConfig) {
     let dir = &config.data_dir;
     let Some(Ok(imported)) = config.import.file.as_deref().map(Path::canonicalize) else {
         return;

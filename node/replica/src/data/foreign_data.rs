@@ -6,16 +6,17 @@ use std::io;
 use std::path::PathBuf;
 
 use raftery_config::{ClusterStart, NodeConfig, Remedy, shell_path};
+use raftery_etcd_file::DataDir;
 use raftery_fs::Fs;
-use raftery_replica::error::StartError;
-use raftery_replica::start::wal_dir;
 use tracing::warn;
 
-use crate::error::RunError;
-use crate::import::{Arrival, has_source};
-use crate::listing::{is_numbered, names_in, unused_path};
-use crate::marker::{self, RETIRED_DIR};
-use crate::{salvaged, set_aside};
+use super::arrival::Arrival;
+use super::listing::{is_numbered, names_in, unused_path};
+use super::marker::{self, RETIRED_DIR};
+use super::refusal::DataDirError;
+use super::{salvaged, set_aside};
+use crate::error::StartError;
+use crate::start::wal_dir;
 
 /// Directories in which etcd's files are looked for, relative to `--data-dir` and to `--wal-dir`. The
 /// first two are etcd's layout. The others are where the files lie if the flag names etcd's `member`
@@ -31,18 +32,18 @@ const ETCD_DIRS: [&str; 6] = [
 
 /// Refuses a start on etcd's data, unless the node imports, or has run beside it with data of its own. Refuses a start
 /// on data whose marker is lost. Writes nothing.
-pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
+pub fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), DataDirError> {
     check_marker(fs, config)?;
-    let files = find_etcd_files(fs, config).map_err(RunError::DataDir)?;
+    let files = find_etcd_files(fs, config)?;
     let Some(file) = files.first() else {
         return check_no_salvaged_data(fs, config);
     };
-    if !has_own_data(fs, config).map_err(RunError::DataDir)? {
+    if !has_own_data(fs, config)? {
         if has_source(config) {
             return Ok(());
         }
         let (file, advice) = (file.clone(), advise_on_etcd_files(fs, config, &files));
-        return Err(RunError::EtcdData { file, advice });
+        return Err(DataDirError::EtcdData { file, advice });
     }
     let dir = &config.data_dir;
     match Arrival::find(dir) {
@@ -54,7 +55,7 @@ pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> 
                 dir = dir.display()
             );
             let dir = dir.clone();
-            return Err(RunError::RestoredBesideData { dir, advice });
+            return Err(DataDirError::RestoredBesideData { dir, advice });
         }
         Some(Arrival::Source) => {}
         // etcd's log stays in --wal-dir after an import.
@@ -68,35 +69,46 @@ pub(crate) fn check<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> 
     Ok(())
 }
 
+/// Returns true if the settings lead to something to import.
+pub fn has_source(config: &NodeConfig) -> bool {
+    config.import.file.is_some() || own_data_dir(config).is_some()
+}
+
+/// Returns etcd's directory within `--data-dir`.
+pub fn own_data_dir(config: &NodeConfig) -> Option<DataDir> {
+    let member = config.data_dir.join("member");
+    let wal = config.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+    let is_there = config.start != ClusterStart::Managed && member.join("snap/db").is_file();
+    is_there.then_some(DataDir { member, wal })
+}
+
 /// Refuses a blank start on the segments of a store that has lost its manifest. A new store would delete
 /// them.
-pub(crate) fn check_no_store<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
-    if has_store(fs, config).map_err(RunError::DataDir)? {
+pub fn check_no_store<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), DataDirError> {
+    if has_store(fs, config)? {
         let dir = wal_dir(config);
         return Err(StartError::LogMissing { dir }.into());
     }
     Ok(())
 }
 
-fn check_no_salvaged_data<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
+fn check_no_salvaged_data<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), DataDirError> {
     let imports = has_source(config) || config.import.is_awaited;
     match salvaged::find_forgotten(config) {
-        Some((file, advice))
-            if !imports && !has_own_data(fs, config).map_err(RunError::DataDir)? =>
-        {
-            Err(RunError::SalvagedData { file, advice })
+        Some((file, advice)) if !imports && !has_own_data(fs, config)? => {
+            Err(DataDirError::SalvagedData { file, advice })
         }
         Some(_) | None => Ok(()),
     }
 }
 
 /// If etcd's database has taken the marker's place, its [`Arrival`] decides instead.
-fn check_marker<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
+fn check_marker<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), DataDirError> {
     let (dir, name) = (&config.data_dir, &config.name);
     if config.start == ClusterStart::Managed
         || !marker::is_lost(fs, dir)
         || Arrival::find(dir).is_some()
-        || !has_own_data(fs, config).map_err(RunError::DataDir)?
+        || !has_own_data(fs, config)?
     {
         return Ok(());
     }
@@ -107,7 +119,7 @@ fn check_marker<F: Fs>(fs: &F, config: &NodeConfig) -> Result<(), RunError> {
     let empty = set_aside::add_steps_to_empty(empty, dir);
     let advice = format!("{} {}", keep.start([name]), empty.start([name]));
     let dir = dir.clone();
-    Err(RunError::MarkerLost { dir, advice })
+    Err(DataDirError::MarkerLost { dir, advice })
 }
 
 /// Returns the remedies after a full stop; nothing for a node of the operator.
@@ -170,7 +182,7 @@ fn find_etcd_files<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<Vec<PathBuf
 }
 
 /// An incarnation alone is no data: a node may have waited for its peers in this directory.
-pub(crate) fn has_own_data<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<bool> {
+pub fn has_own_data<F: Fs>(fs: &F, config: &NodeConfig) -> io::Result<bool> {
     let segments = names_in(fs, &wal_dir(config))?;
     Ok(segments.iter().any(|name| is_numbered(name, 1, ".wal")) || has_store(fs, config)?)
 }
@@ -212,7 +224,7 @@ mod tests {
         };
         match check(&RealFs, &config) {
             Ok(()) => false,
-            Err(RunError::EtcdData { file, advice }) => {
+            Err(DataDirError::EtcdData { file, advice }) => {
                 file.is_file() && advice.contains(&shell_path(&file))
             }
             Err(error) => panic!("{files:?}: {error:?}"),
