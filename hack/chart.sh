@@ -16,7 +16,7 @@ values() {
   }' "$chart/values.yaml"
 }
 
-described() { sed -n '/^## Values$/,/^## Values of/ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
+described() { sed -n '/^## Values$/,/^## Upgrade/ s/^| `\([^`]*\)`.*/\1/p' "$chart/README.md"; }
 
 # For the Kustomize in it.
 kubectl=$(command -v kubectl) || kubectl=$("$ROOT/hack/tools/conda.sh" kubernetes)/kubectl

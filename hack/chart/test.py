@@ -86,77 +86,45 @@ def finding(name, found):
 DEFAULT = render()
 RELEASES = HERE / "../../tests/releases"
 FIRST_VALUES = (RELEASES / "e2a9e84/values.yaml").read_text()
-FIRST_REUSED = reusing(FIRST_VALUES)
-LAST_REUSED = reusing((RELEASES / "55d917d/values.yaml").read_text().replace('repository: ""', "repository: a"))
+OLDEST_VALUES = (RELEASES / "c1f489c/values.yaml").read_text()
+RELEASED_VALUES = {path.read_text() for path in RELEASES.glob("*/values.yaml")} - {FIRST_VALUES}
+OLDEST_REUSED = reusing(OLDEST_VALUES.replace('repository: ""', "repository: a"))
 HAS_CRD = "--api-versions=raftery.dev/v1alpha1"
-DIGEST = "@sha256:" + "0" * 64
 
 
-def test_values_of_the_first_release_keep_their_effect():
-    objects = render(chart=FIRST_REUSED)
-    assert render(FIRST_VALUES) == objects
-    assert objects.keys() == DEFAULT.keys() - {f"PodDisruptionBudget/{LEASE}"}
-    assert_same_installation(objects)
-    assert only(objects, "Deployment")["spec"]["replicas"] == 1
-    assert images(objects) == [*images(DEFAULT)[:2], "docker.io/library/mongo:8.0"]
-    # The second rendering has no image as text.
+def test_values_of_the_first_chart_are_refused_with_their_replacement():
+    for name in "image", "nodeImage", "mongodb.image":
+        assert_refused(f"set {name}.repository and {name}.tag", "", f"--set={name}=r.example/a:1")
+    assert_refused("set image.repository", "", chart=reusing(FIRST_VALUES))
     maps = "{image: {repository: a}, nodeImage: {repository: b}, mongodb: {image: {tag: c}}}"
-    for each in objects, render(maps, chart=FIRST_REUSED):
-        operator = container(each)
-        assert pod(each)["spec"]["securityContext"] == pod(DEFAULT)["spec"]["securityContext"]
-        assert operator["securityContext"] == container(DEFAULT)["securityContext"]
-        assert variables(each)["RAFTERY_METRICS_ON_PROBE_PORT"] == "true"
-        assert operator["ports"] == [{"name": "http", "containerPort": 8080, "protocol": "TCP"}]
-        assert [operator[probe]["httpGet"]["port"] for probe in ("livenessProbe", "readinessProbe")] == ["http"] * 2
+    assert_refused("--reset-values", maps, chart=reusing(FIRST_VALUES))
 
 
 def test_metrics_are_on_the_probe_port_only_if_wanted():
     assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(DEFAULT)
-    assert "RAFTERY_METRICS_ON_PROBE_PORT" in variables(render("metrics: {onProbePort: true}"))
-    for values in "metrics: {onProbePort: false}", "metrics: {tlsSecretName: tls}":
-        assert "RAFTERY_METRICS_ON_PROBE_PORT" not in variables(render(values, chart=FIRST_REUSED))
+    objects = render("metrics: {onProbePort: true}")
+    assert variables(objects)["RAFTERY_METRICS_ON_PROBE_PORT"] == "true"
+    operator = container(objects)
+    assert operator["ports"] == [{"name": "http", "containerPort": 8080, "protocol": "TCP"}]
+    assert [operator[probe]["httpGet"]["port"] for probe in ("livenessProbe", "readinessProbe")] == ["http"] * 2
 
 
-def test_images_as_text_stay_as_they_are():
-    for texts in ["r:5000/a", "r:5000/b:1", "mongo"], [f"a{DIGEST}", f"r:5000/b:0.1.0-x{DIGEST}", f"r:5000/c{DIGEST}"]:
-        assert images(render("", "--set=image={},nodeImage={},mongodb.image={}".format(*texts))) == texts
-    objects = render(f"{{global: {{imageRegistry: m.example}}, image: 'r:5000/a{DIGEST}'}}")
-    assert images(objects)[0] == f"m.example/a{DIGEST}"
-
-
-def test_images_of_the_first_release_never_run():
-    objects = render("{image: 'r:5000/a:0.1.0', nodeImage: 'b:0.1.0'}", chart=FIRST_REUSED)
-    assert images(objects)[:2] == [f"r:5000/a:{VERSION}", f"b:{VERSION}"]
-    assert_refused("nodeImage is pinned to a digest of 0.1.0", f"nodeImage: b:0.1.0{DIGEST}")
-    chart = finding("_first-release.tpl", {
-        "metadata": {"labels": {"app.kubernetes.io/version": "0.1.0"}},
-        "spec": {"template": {"spec": {"containers": [{"image": "a:old", "args": ["--node-image=b:old"]}]}}},
-    })
-    assert_refused("image is still a:old", "{image: 'a:old', nodeImage: 'b:new'}", chart=chart)
-    assert_refused("nodeImage is still b:old", "{image: 'a:new', nodeImage: 'b:old'}", chart=chart)
-    objects = render("{image: {repository: a, tag: old}, nodeImage: 'b:new'}", chart=chart)
-    assert images(objects)[:2] == ["a:old", "b:new"]
-
-
-def test_the_example_of_the_first_release_stays_in_the_manifest():
+def test_an_example_that_is_no_hook_stays_in_the_manifest():
     values = "{example: {enabled: true, replicas: 5}, imagePullSecrets: [{name: a}]}"
-    assert "helm.sh/hook" in render(values, chart=FIRST_REUSED)["RaftCluster/example"]["metadata"]["annotations"]
+    assert "helm.sh/hook" in render(values, HAS_CRD)["RaftCluster/example"]["metadata"]["annotations"]
     owner = {"meta.helm.sh/release-name": "shop"}
-    for chart in FIRST_REUSED, finding("example.yaml", {"metadata": {"annotations": owner}}):
-        example = render(values, HAS_CRD, chart=chart)["RaftCluster/example"]
-        assert example["spec"] == {"replicas": 5} and "annotations" not in example["metadata"]
+    example = render(values, HAS_CRD, chart=finding("example.yaml", {"metadata": {"annotations": owner}}))["RaftCluster/example"]
+    assert example["spec"] == {"replicas": 5} and "annotations" not in example["metadata"]
     for found in {"name": "example"}, {"annotations": owner | {"helm.sh/hook": "post-install"}}:
-        chart = reusing(FIRST_VALUES, finding("example.yaml", {"metadata": found}))
-        assert "RaftCluster/example" not in render(values, HAS_CRD, chart=chart)
+        assert "RaftCluster/example" not in render(values, HAS_CRD, chart=finding("example.yaml", {"metadata": found}))
 
 
 def test_values_of_released_charts_give_their_names_and_selectors():
-    released = (RELEASES / "c1f489c/values.yaml").read_text()
     flags = "--set=image.repository=r.example/team/raftery-operator,nodeImage.repository=r.example/team/raftery-node"
-    for values in {path.read_text() for path in RELEASES.glob("*/values.yaml")} - {FIRST_VALUES}:
+    for values in RELEASED_VALUES:
         assert render("", flags, chart=reusing(values)) == DEFAULT, "--reuse-values must give the defaults"
     for release, name in ("shop", LEASE), ("raftery", "raftery-operator"):
-        objects = render(released, flags, "--set=watchNamespaces={a},metrics.tlsSecretName=tls", release=release)
+        objects = render(OLDEST_VALUES, flags, "--set=watchNamespaces={a},metrics.tlsSecretName=tls", release=release)
         assert objects.keys() >= {
             *(f"{kind}/{name}" for kind in ("Deployment", "ServiceAccount", "PodDisruptionBudget", "Role", "RoleBinding")),
             *(f"{kind}/{name}-lease" for kind in ("Role", "RoleBinding")),
@@ -236,9 +204,8 @@ def test_one_switch_gives_monitoring_after_every_release():
     flags = "--set=image.repository=r.example/team/raftery-operator,nodeImage.repository=r.example/team/raftery-node"
     objects = render("monitoring: {enabled: true}", HAS_PROMETHEUS)
     assert objects.keys() == DEFAULT.keys() | added
-    for values in {path.read_text() for path in RELEASES.glob("*/values.yaml")}:
-        repositories = [] if values == FIRST_VALUES else [flags]
-        reused = render("monitoring: {enabled: true}", HAS_PROMETHEUS, *repositories, chart=reusing(values))
+    for values in RELEASED_VALUES:
+        reused = render("monitoring: {enabled: true}", HAS_PROMETHEUS, flags, chart=reusing(values))
         assert all(reused[name] == objects[name] for name in added)
     assert variables(objects).items() >= {
         "RAFTERY_POD_MONITORS": "true", "RAFTERY_METRICS_ON_PROBE_PORT": "true", "RAFTERY_PROMETHEUS_NAMESPACE": "monitoring",
@@ -353,7 +320,7 @@ def test_the_guard_follows_the_rights_of_the_installer():
     assert len(guards(DEFAULT)) == 4
     assert (RELEASE / "install.yaml").read_text().count("\nkind: ValidatingAdmissionPolicy") == 4
     assert not guards(render("deletionGuard: {enabled: false}"))
-    assert not guards(render("rbac: {create: false}", chart=LAST_REUSED))
+    assert not guards(render("rbac: {create: false}", chart=OLDEST_REUSED))
     assert guards(render("{rbac: {create: false}, deletionGuard: {enabled: true}}")) == guards(DEFAULT)
 
 
@@ -379,7 +346,7 @@ clusterDefaults:
   resources: {requests: {cpu: 0.5}}
   monitoring: {enabled: false, labels: {cost: 20261225}}
 """
-    for chart in CHART, LAST_REUSED:
+    for chart in CHART, OLDEST_REUSED:
         added = {name: value for name, value in variables(render(values, chart=chart)).items() if name not in variables(DEFAULT)}
         assert json.loads(added.pop("RAFTERY_CLUSTER_DEFAULTS")) == {
             "backup": {
@@ -395,7 +362,7 @@ clusterDefaults:
 
 def test_the_example_values_restore_backups_and_share_a_mongodb():
     values = (HERE / "../../examples/chart/many-clusters.yaml").read_text() + "  bootstrap: {backup: {ifMissing: Fail}}\n"
-    for chart in CHART, LAST_REUSED:
+    for chart in CHART, OLDEST_REUSED:
         defaults = json.loads(variables(render(values, chart=chart))["RAFTERY_CLUSTER_DEFAULTS"])
         assert defaults["bootstrap"] == {"backup": {"ifMissing": "Fail"}}
         assert defaults["ledger"] == {"mongodb": {"uriSecretRef": {"name": "ledger-mongodb"}}, "retention": "30d"}

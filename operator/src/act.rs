@@ -11,7 +11,6 @@ mod mongodb;
 mod monitoring;
 mod quotas;
 mod step;
-mod takeover;
 mod upkeep;
 mod users;
 mod workload;
@@ -19,8 +18,7 @@ mod writer;
 
 pub(crate) use apply::apply;
 pub(crate) use certificates::Issuer;
-pub(crate) use claims::{disown, disown_claims};
+pub(crate) use claims::disown_claims;
 pub(crate) use quotas::{CONFIGURE_QUOTAS, configure_quotas};
-pub(crate) use takeover::{delete_old_pod, delete_old_statefulset, label_old_object};
 pub(crate) use users::{declaration, declare_users};
 pub(crate) use writer::{Applied, Writer};

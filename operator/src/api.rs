@@ -15,13 +15,9 @@ mod crd;
 mod defaults;
 mod defaults_flags;
 mod defaults_merge;
-mod deprecated;
 mod desired;
 mod disaster;
 mod duration;
-mod fold;
-#[cfg(test)]
-mod fold_test;
 mod healing;
 mod invalid;
 pub(crate) mod ledger;
@@ -34,6 +30,7 @@ mod options;
 mod patterns;
 mod pod_template;
 mod quotas;
+mod removed;
 mod scoring;
 mod shed_clients;
 mod size;
@@ -58,7 +55,6 @@ pub(crate) use disaster::AfterDisaster;
 pub(crate) use duration::DurationText;
 pub(crate) use invalid::InvalidSpec;
 pub(crate) use ledger::{CaSecretRef, ManagedMongodb, SecretKeyRef};
-pub(crate) use levers::TAKE_OVER_ANNOTATION;
 pub(crate) use metadata::{Annotations, Labels, Metadata};
 pub(crate) use monitoring::MonitoringDefaults;
 pub(crate) use notes::{Contender, OperatorNotes, Release};
@@ -76,6 +72,4 @@ pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::RaftClusterStatus;
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota, largest_quota};
 pub(crate) use upgrade::UpgradeDelayText;
-pub(crate) use version::{
-    OPERATOR_VERSION, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_10, V0_12, V0_13, is_at_least, minor,
-};
+pub(crate) use version::{OPERATOR_VERSION, V0_3, V0_11, V0_12, V0_13, is_at_least, minor};

@@ -20,8 +20,8 @@ use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::restore::Phase;
 
 use crate::api::{
-    BackupJob, ClientAccess, DesiredCluster, ImportPhase, RaftClusterStatus, Release, V0_6, V0_7,
-    V0_12, V0_13, is_at_least,
+    BackupJob, ClientAccess, DesiredCluster, ImportPhase, RaftClusterStatus, Release, V0_12, V0_13,
+    is_at_least,
 };
 use crate::observe::{ObservedBackup, Snapshot};
 use crate::resources::{
@@ -140,16 +140,6 @@ pub(crate) fn plan(
             return hold("InvalidSpec", format!("{error}. Correct it with {edit}."));
         }
     };
-    // Members before 0.6 would give all rights to the pod's certificate.
-    let first @ (major, minor) = if job.is_restore() { V0_7 } else { V0_6 };
-    let version = &members.release.version;
-    if !is_at_least(version, first) {
-        let message = format!(
-            "the members run version {version}, which is too old for this. Set spec.version to \
-             {major}.{minor}.0 or later with {edit}."
-        );
-        return hold("OldMembers", message);
-    }
     match &seen.blocking {
         Some(object) if object.is_left_over() => return BackupPlan::Wait(object.to_string()),
         Some(object) => return hold("NameTaken", object.to_string()),
@@ -185,16 +175,14 @@ pub(crate) fn plan(
             .collect()
     };
     let server = (desired.tls.server_secret.as_ref()).and_then(|name| seen.secrets.get(name));
+    let version = &members.release.version;
     let has_order_file = is_at_least(version, V0_12) && !job.is_restore();
     let is_watched = has_order_file && seen.deployment.as_ref().is_some_and(watches_orders);
     let mut order = desired.restore.as_ref().and_then(|it| it.order.clone());
     // The last write needs a process that began after clients were locked out.
     let live_order = order.take_if(|it| is_watched && !it.stores_last_write);
-    let first_image = if job.restores_only_own() || checks_leftover {
-        V0_13
-    } else {
-        V0_7
-    };
+    let needs_newer_image =
+        (job.restores_only_own() || checks_leftover) && !is_at_least(version, V0_13);
     BackupPlan::Run(Box::new(BackupWorkload {
         secret_versions: secret_versions(&job),
         own: own.map(|job| OwnBackup {
@@ -209,7 +197,7 @@ pub(crate) fn plan(
         endpoint: endpoint_for(desired, members.access),
         has_server_ca: server.is_none_or(|secret| has_key(secret, CA_KEY)),
         member_image: members.release.image.clone(),
-        other_image: (!is_at_least(version, first_image)).then(|| operator_image.to_owned()),
+        other_image: needs_newer_image.then(|| operator_image.to_owned()),
         job,
     }))
 }

@@ -119,11 +119,6 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
                     unavailable for longer than members keep them";
         events.push(warning("LedgerLost", note));
     }
-    if let Some(note) = &next.operator.deprecation
-        && next.operator.deprecation != previous.operator.deprecation
-    {
-        events.push(warning("DeprecatedFields", note));
-    }
     if previous.defaults.is_empty() && !next.defaults.is_empty() {
         let note = format!(
             "these defaults of the operator apply: {}",
@@ -195,22 +190,6 @@ fn of_quota_levels(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Ve
     );
     let full = event(new.full, Level::Full, "PrefixFull", "its quota");
     nearly_full.into_iter().chain(full).collect()
-}
-
-/// Returns reason and note of a warning for each setting about quotas that does not protect the cluster.
-pub(crate) fn of_quota_settings(
-    desired: &DesiredCluster,
-    snapshot: &Snapshot,
-    view: &ClusterView<'_>,
-) -> Vec<(&'static str, String)> {
-    let sum = snapshot.quotas_overcommitment(view);
-    let mut warnings = Vec::from_iter(sum.map(|note| ("QuotasOvercommitted", note)));
-    let has_only_old_members = view.leader.is_some() && snapshot.quotas.is_empty();
-    if has_only_old_members && desired.spec.options.auto_compaction_at_quota.is_some() {
-        let note = "spec.options.autoCompactionAtQuota has no effect until the members run 0.11.0 or later";
-        warnings.push(("OptionIgnored", note.to_owned()));
-    }
-    warnings
 }
 
 fn of_growth(previous: &RaftClusterStatus, next: &RaftClusterStatus) -> Vec<Event> {
@@ -381,8 +360,7 @@ fn of_bootstrap(desired: &DesiredCluster, view: &ClusterView<'_>) -> Option<&'st
     if own.open && BackupJob::own_backup(&desired.spec).is_some() {
         return Some(
             "spec.bootstrap.backup names a different location than spec.backup. Remove its url \
-             and its settings: otherwise a restore after a disaster needs both locations, and \
-             members older than 0.10.0 restore the old data",
+             and its settings: otherwise a restore after a disaster needs both locations",
         );
     }
     // Without a chosen state, the field only prepares for a disaster.

@@ -2,13 +2,9 @@
 
 use clap::ArgAction;
 
-use crate::api::{DesiredCluster, InvalidSpec, OPERATOR_VERSION, Release, minor};
-
-/// The oldest minor version whose configuration file this operator can write.
-const NODE_VERSION_MIN: &str = "0.1";
-/// The version that a new cluster assumes for an image of unknown content. Nodes of all versions
-/// read its configuration file, and it is too old to be started on the data of e2a9e84.
-const UNKNOWN_IMAGE_VERSION: &str = "0.1.0";
+use crate::api::{
+    DesiredCluster, InvalidSpec, OPERATOR_VERSION, Release, V0_11, is_at_least, minor,
+};
 
 /// The images that are configured in the operator.
 #[derive(Clone, Debug, clap::Args)]
@@ -48,8 +44,13 @@ pub(crate) struct Images {
 }
 
 impl Images {
-    /// Checks that this installation can run the version and the images of a spec.
-    pub(crate) fn validate(&self, desired: &DesiredCluster) -> Result<(), InvalidSpec> {
+    /// Checks that this installation can run the version and the images of a spec. The version that
+    /// is `running` is never too old: its number may be wrong, so the reports of the members decide.
+    pub(crate) fn validate(
+        &self,
+        desired: &DesiredCluster,
+        running: Option<&String>,
+    ) -> Result<(), InvalidSpec> {
         let spec = &desired.spec;
         let mongodb = spec
             .ledger
@@ -69,8 +70,8 @@ impl Images {
         };
         let limit = if minor(version) > minor(OPERATOR_VERSION) {
             format!("newer than the operator ({OPERATOR_VERSION}); upgrade the operator first")
-        } else if minor(version) < minor(NODE_VERSION_MIN) {
-            format!("older than {NODE_VERSION_MIN}")
+        } else if !is_at_least(version, V0_11) && running != Some(version) {
+            "older than 0.11.0".to_owned()
         } else {
             return Ok(());
         };
@@ -89,11 +90,7 @@ impl Images {
         {
             return latched.clone();
         }
-        let version = version.unwrap_or(match (image, latched) {
-            (None, _) => OPERATOR_VERSION,
-            (Some(_), Some(latched)) => &latched.version,
-            (Some(_), None) => UNKNOWN_IMAGE_VERSION,
-        });
+        let version = version.unwrap_or(OPERATOR_VERSION);
         Release {
             version: version.to_owned(),
             image: image.clone().unwrap_or_else(|| self.image_of(version)),
@@ -109,7 +106,7 @@ impl Images {
         images
     }
 
-    /// Returns the newest of the versions that are noted on claims. The right to edit a claim must
+    /// Returns the newest supported version that is noted on claims. The right to edit a claim must
     /// not be enough to choose an image.
     pub(crate) fn noted_release<'a>(
         &self,
@@ -121,7 +118,7 @@ impl Images {
         };
         let patch = |text: &str| text.split(['.', '-']).nth(2)?.parse::<u64>().ok();
         let version = versions
-            .filter(|version| is_tag(version) && minor(version) >= minor(NODE_VERSION_MIN))
+            .filter(|version| is_tag(version) && is_at_least(version, V0_11))
             .max_by_key(|version| (minor(version), patch(version)))?;
         Some(Release {
             version: version.clone(),
@@ -229,30 +226,6 @@ mod tests {
     }
 
     #[test]
-    fn an_image_without_a_version_gets_a_safe_one() {
-        let latched = Release {
-            version: "0.3.0".to_owned(),
-            image: "latched".to_owned(),
-            is_custom: true,
-        };
-        for (image, when_new, when_running) in [
-            ("r:5000/node:0.4.0", "0.4.0", "0.4.0"),
-            ("node:v0.2.1-patched@sha256:0", "0.2.1", "0.2.1"),
-            ("r:5000/node", "0.1.0", "0.3.0"),
-            ("node@sha256:0", "0.1.0", "0.3.0"),
-            ("node:latest", "0.1.0", "0.3.0"),
-            ("node:0.4", "0.1.0", "0.3.0"),
-            ("node:99.0.0", "0.1.0", "0.3.0"),
-        ] {
-            let desired = DesiredCluster::example(json!({"image": image})).unwrap();
-            for (latched, version) in [(None, when_new), (Some(&latched), when_running)] {
-                let release = Images::example().release(&desired, latched);
-                assert_eq!((&*release.version, &*release.image), (version, image));
-            }
-        }
-    }
-
-    #[test]
     fn unsupported_versions_and_forbidden_images_are_invalid() {
         let images = Images {
             allow_custom_images: false,
@@ -261,12 +234,12 @@ mod tests {
         let managed = json!({"managed": {"image": "mine"}});
         for (spec, message) in [
             (json!({"version": "99.0.0"}), "newer than the operator"),
-            (json!({"version": "0.0.9"}), "older than 0.1"),
-            (json!({"version": "0.1.0", "image": "mine"}), "spec.image"),
+            (json!({"version": "0.10.9"}), "older than 0.11.0"),
+            (json!({"version": "0.12.0", "image": "mine"}), "spec.image"),
             (json!({"ledger": {"mongodb": managed}}), "managed.image"),
         ] {
             let error = images
-                .validate(&DesiredCluster::example(spec).unwrap())
+                .validate(&DesiredCluster::example(spec).unwrap(), None)
                 .unwrap_err();
             assert!(error.to_string().contains(message), "{error}");
         }
@@ -311,10 +284,10 @@ mod tests {
             allow_custom_images: false,
             ..Images::example()
         };
-        let versions = ["0.1.10", "0.1.9", "0.2.0/other"].map(String::from);
+        let versions = ["0.11.10", "0.11.9", "0.12.0/other"].map(String::from);
         assert_eq!(
             images.noted_release(versions.iter()).unwrap().image,
-            "node:0.1.10"
+            "node:0.11.10"
         );
         assert!(images.noted_mongodb("mongo:7").is_some());
         assert!(images.noted_mongodb("other:7").is_none());

@@ -4,6 +4,7 @@ mod admission;
 mod backup;
 mod certificates;
 mod execute;
+mod first_build;
 mod fleet;
 mod installation;
 mod memory;
@@ -15,7 +16,6 @@ mod quotas;
 mod restore;
 mod rollout;
 mod slots;
-mod takeover;
 mod target;
 mod users;
 
@@ -34,6 +34,8 @@ mod defaults_test;
 #[cfg(test)]
 mod failures_test;
 #[cfg(test)]
+mod first_build_test;
+#[cfg(test)]
 mod fleet_test;
 #[cfg(test)]
 mod growth_test;
@@ -42,19 +44,21 @@ mod mongodb_test;
 #[cfg(test)]
 mod monitoring_test;
 #[cfg(test)]
+mod old_members_test;
+#[cfg(test)]
 mod ownership_test;
 #[cfg(test)]
 mod quotas_test;
 #[cfg(test)]
 mod recovery_test;
 #[cfg(test)]
+mod removed_test;
+#[cfg(test)]
 mod restore_test;
 #[cfg(test)]
 mod steps_test;
 #[cfg(test)]
 mod supply_test;
-#[cfg(test)]
-mod takeover_test;
 #[cfg(test)]
 mod templates_test;
 #[cfg(test)]
@@ -169,11 +173,12 @@ impl Pass<'_> {
         if parsed.as_ref().is_ok_and(DesiredCluster::is_restoring) {
             self.memory.answers.forget_all();
         }
-        if let Ok(desired) = &mut parsed
-            && let Some(delay) = Box::pin(self.take_over(desired)).await?
-        {
-            self.memory.answers.forget_all();
-            return retained.map(|()| delay);
+        if let Ok(desired) = parsed {
+            parsed = Box::pin(self.check_origin(desired)).await?;
+            if parsed.is_err() {
+                // The objects that a person must change lack the label by which the operator watches.
+                self.memory.answers.forget_all();
+            }
         }
         if let Ok(desired) = parsed {
             parsed = Box::pin(self.take_defaults(desired)).await?;

@@ -48,12 +48,12 @@ pub(crate) use names::{
     ADMIN_PORT, BACKUP_PORT, BACKUP_URL_ANNOTATION, CA_KEY, CERTIFICATE_KEY, CLIENT_CA_KEY,
     COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE, DEFAULTS_ANNOTATION, LABEL_CLUSTER,
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, MEMBER_ID_ANNOTATION, METRICS_PORT,
-    MONGODB_IMAGE_ANNOTATION, OLD_RELEASE, ORDER_ANNOTATION, ORDER_RESTARTS_ANNOTATION,
-    PEER_CA_KEY, PRIVATE_KEY_KEY, PROBES_PORT, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
-    VERSION_ANNOTATION, ZONE_LABEL, admin_secret_name, backup_name, ca_secret_name,
+    MONGODB_IMAGE_ANNOTATION, ORDER_ANNOTATION, ORDER_RESTARTS_ANNOTATION, PEER_CA_KEY,
+    PRIVATE_KEY_KEY, PROBES_PORT, TAKEN_OVER_ANNOTATION, TEMPLATE_HASH_ANNOTATION,
+    VERSION_ANNOTATION, ZONE_LABEL, admin_secret_name, app_labels, backup_name, ca_secret_name,
     client_secret_name, client_service_name, client_url, config_map_name, managed_mongodb_name,
-    mongodb_tls_secret_name, old_selector_labels, owner_reference, peer_url, peers_service_name,
-    selector_labels, selector_text,
+    mongodb_tls_secret_name, owner_reference, peer_url, peers_service_name, selector_labels,
+    selector_text,
 };
 pub(crate) use network_policy::{
     backup_network_policy, mongodb_network_policy, needs_network_policy, network_policy,

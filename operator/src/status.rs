@@ -28,7 +28,6 @@ mod restore_succeeded;
 mod rollout;
 mod stalled;
 mod storage;
-mod takeover;
 mod users_ready;
 mod writable;
 
@@ -58,7 +57,6 @@ pub(crate) use backup_current::{backup_status, may_be_reconnecting, restore_prob
 pub(crate) use conditions::ConditionValue;
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
-pub(crate) use takeover::status_of_takeover;
 
 /// Minimum time between two writes of the status if only scores have changed.
 const SCORES_WRITE_INTERVAL: Duration = Duration::from_secs(30);

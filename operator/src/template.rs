@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::api::{
     AdvertisedUrl, CaSecretRef, ClientAccess, DurationText, InvalidSpec, OptionsSpec, PodTemplate,
-    SecretKeyRef, V0_2, V0_3, V0_4, V0_10, is_at_least, minor,
+    SecretKeyRef, minor,
 };
 
 /// Length of a hash: long enough to distinguish templates, short enough to read.
@@ -21,6 +21,7 @@ const HASH_BYTES: usize = 8;
 pub(crate) const TEMPLATE_BYTES_MAX: usize = 60 * 1024;
 
 /// Everything whose change restarts the pods. A new field must be absent unless the user sets it.
+/// Nodes refuse unknown options, so `wanted_template` omits an option for the versions that lack it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Inputs {
@@ -72,93 +73,6 @@ impl Inputs {
             running.version
         );
         Err(InvalidSpec::new("spec.version", rule))
-    }
-
-    /// Checks that nodes of this version know all options. They refuse to start with another one.
-    pub(crate) fn check_version(&self) -> Result<(), InvalidSpec> {
-        // Neither pattern has `..`, so a new field doesn't compile until it is in the table below. A field that is
-        // ignored here is known to all versions, or never reaches a node's flags or file.
-        let Self {
-            version,
-            options,
-            plain_metrics,
-            ledger_drops_oldest,
-            taken_over,
-            image: _,
-            quota_bytes: _,
-            resources: _,
-            pod_template: _,
-            client_access: _,
-            advertised_urls: _,
-            peer_secret: _,
-            server_secret: _,
-            client_ca_secret: _,
-            skips_peer_addresses: _,
-            mongodb_uri: _,
-            mongodb_ca: _,
-            mongodb_tls_optional: _,
-            mongodb_client_secret: _,
-            retention: _,
-            restart: _,
-            rollout_restart: _,
-        } = self;
-        let OptionsSpec {
-            max_txn_keys,
-            pool_memory_bytes,
-            shed_clients,
-            leader_placement,
-            heartbeat_interval: _,
-            election_timeout: _,
-            adaptive_timers: _,
-            log_level: _,
-            auto_compaction: _,
-            auto_compaction_at_quota: _,
-            max_request_bytes: _,
-            max_response_bytes: _,
-            max_txn_ops: _,
-            max_concurrent_streams: _,
-            watch_progress_notify_interval: _,
-            corrupt_check_time: _,
-            grpc_keepalive_min_time: _,
-            grpc_keepalive_interval: _,
-            segment_bytes: _,
-            lease_reads: _,
-            // `wanted_template` omits it for older versions, so that it never prevents a rollback.
-            upgrade_delay: _,
-        } = options;
-        if taken_over.is_some() && !is_at_least(version, V0_4) {
-            let rule = format!(
-                "is {version}, but a cluster that was taken over needs 0.4.0 or later: remove \
-                 spec.image and spec.version, or set both to a later version"
-            );
-            return Err(InvalidSpec::new("spec.version", rule));
-        }
-        for (field, is_set, first) in [
-            ("spec.plainMetrics", plain_metrics.is_some(), V0_3),
-            ("spec.ledger.whenFull", ledger_drops_oldest.is_some(), V0_3),
-            ("spec.options.maxTxnKeys", max_txn_keys.is_some(), V0_2),
-            (
-                "spec.options.poolMemoryBytes",
-                pool_memory_bytes.is_some(),
-                V0_2,
-            ),
-            ("spec.options.shedClients", shed_clients.is_some(), V0_10),
-            (
-                "spec.options.leaderPlacement",
-                leader_placement.is_some(),
-                V0_10,
-            ),
-        ] {
-            if is_set && !is_at_least(version, first) {
-                let (major, minor) = first;
-                let rule = format!(
-                    "is unknown to members of version {version}: set spec.version to \
-                     {major}.{minor}.0 or later, or remove the field"
-                );
-                return Err(InvalidSpec::new(field, rule));
-            }
-        }
-        Ok(())
     }
 }
 

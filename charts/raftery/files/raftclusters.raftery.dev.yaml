@@ -67,7 +67,7 @@ spec:
                 description: |-
                   If set, clients must log in as a user, with a certificate or a password. The Secret
                   `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
-                  authentication on. Needs version 0.6 or later, and restarts no pod.
+                  authentication on. A change restarts no pod.
                 properties:
                   users:
                     description: |-
@@ -177,7 +177,7 @@ spec:
               backup:
                 description: |-
                   If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
-                  or a PVC, and a new cluster first restores it. Needs version 0.7 or later, and restarts no
+                  or a PVC, and a new cluster first restores it. A change restarts no
                   member. Removing this field keeps the existing backup.
                 properties:
                   caSecretRef:
@@ -445,140 +445,9 @@ spec:
                 - message: spec.backup.retention must be between 1h and 87600h
                   rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
               behaviour:
-                description: 'Deprecated: use spec.scoring, whose fields take precedence.'
-                properties:
-                  floor:
-                    description: 'Deprecated: use spec.scoring.floor.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
-                  halfLife:
-                    description: 'Deprecated: use spec.scoring.halfLife.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
-                  points:
-                    description: 'Deprecated and ignored: the points for verdicts are fixed.'
-                    properties:
-                      campaigned:
-                        description: 'Deprecated and ignored: the value is always 20.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      caughtUp:
-                        description: 'Deprecated and ignored: the value is always 5.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      farBehind:
-                        description: 'Deprecated and ignored: the value is always 4.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      full:
-                        description: 'Deprecated and ignored: the value is always 50.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      healthy:
-                        description: 'Deprecated and ignored: the value is always 1.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      judged:
-                        description: 'Deprecated and ignored: the value is always 20.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      missed:
-                        description: 'Deprecated and ignored: the value is always 20.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      repaired:
-                        description: 'Deprecated and ignored: the value is always 100.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      restarted:
-                        description: 'Deprecated and ignored: the value is always 10.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      slow:
-                        description: 'Deprecated and ignored: the value is always 3.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      snapshot:
-                        description: 'Deprecated and ignored: the value is always 15.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      tookOver:
-                        description: 'Deprecated and ignored: the value is always 5.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      unreachable:
-                        description: 'Deprecated and ignored: the value is always 20.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                      verySlow:
-                        description: 'Deprecated and ignored: the value is always 8.'
-                        format: int32
-                        maximum: 1000.0
-                        minimum: 0.0
-                        type: integer
-                    type: object
-                  recovery:
-                    description: 'Deprecated: use spec.scoring.recovery.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
-                  slowRatio:
-                    description: 'Deprecated: use spec.scoring.slowRatio.'
-                    format: int32
-                    maximum: 100.0
-                    minimum: 2.0
-                    type: integer
-                  window:
-                    description: 'Deprecated: use spec.scoring.window.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                description: 'Removed: use spec.scoring. A value other than its former default blocks changes of the pods.'
                 type: object
-                x-kubernetes-validations:
-                - message: spec.behaviour.window must be between 100ms and 60s
-                  rule: '!has(self.window) || (((self.window.indexOf(''d'') < 0 ? 0 : 24 * duration(self.window.substring(0, self.window.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.window.substring(self.window.indexOf(''d'') + 1)).getMilliseconds()) >= 100 && ((self.window.indexOf(''d'') < 0 ? 0 : 24 * duration(self.window.substring(0, self.window.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.window.substring(self.window.indexOf(''d'') + 1)).getMilliseconds()) <= 60000)'
-                - message: spec.behaviour.floor must be between 1ms and 10s
-                  rule: '!has(self.floor) || (((self.floor.indexOf(''d'') < 0 ? 0 : 24 * duration(self.floor.substring(0, self.floor.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.floor.substring(self.floor.indexOf(''d'') + 1)).getMilliseconds()) >= 1 && ((self.floor.indexOf(''d'') < 0 ? 0 : 24 * duration(self.floor.substring(0, self.floor.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.floor.substring(self.floor.indexOf(''d'') + 1)).getMilliseconds()) <= 10000)'
-                - message: spec.behaviour.halfLife must be between 10s and 720h
-                  rule: '!has(self.halfLife) || (((self.halfLife.indexOf(''d'') < 0 ? 0 : 24 * duration(self.halfLife.substring(0, self.halfLife.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.halfLife.substring(self.halfLife.indexOf(''d'') + 1)).getMilliseconds()) >= 10000 && ((self.halfLife.indexOf(''d'') < 0 ? 0 : 24 * duration(self.halfLife.substring(0, self.halfLife.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.halfLife.substring(self.halfLife.indexOf(''d'') + 1)).getMilliseconds()) <= 2592000000)'
-                - message: spec.behaviour.recovery must be between 1s and 1h
-                  rule: '!has(self.recovery) || (((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) >= 1000 && ((self.recovery.indexOf(''d'') < 0 ? 0 : 24 * duration(self.recovery.substring(0, self.recovery.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.recovery.substring(self.recovery.indexOf(''d'') + 1)).getMilliseconds()) <= 3600000)'
+                x-kubernetes-preserve-unknown-fields: true
               bootstrap:
                 description: |-
                   Where the data of a new cluster comes from. It is read once, when the members have joined for
@@ -588,7 +457,7 @@ spec:
                   backup:
                     description: |-
                       If set, the new cluster serves no client until a backup is restored into it. A cluster that
-                      has data keeps it. Omitted settings are taken from spec.backup. Needs version 0.7 or later.
+                      has data keeps it. Omitted settings are taken from spec.backup.
                     properties:
                       caSecretRef:
                         description: Secret with the CA of the object storage. The public CAs stay trusted.
@@ -863,9 +732,7 @@ spec:
                     - message: spec.bootstrap.backup must not have both time and revision
                       rule: '!has(self.time) || !has(self.revision)'
                   manual:
-                    description: |-
-                      If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
-                      Needs version 0.5 or later.
+                    description: If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
                     type: object
                 type: object
                 x-kubernetes-validations:
@@ -1101,8 +968,8 @@ spec:
                 x-kubernetes-list-type: set
               image:
                 description: |-
-                  Container image of the Raftery nodes. Also set version, which tells the operator what the
-                  image contains; leaving it out is deprecated. Default: the operator's image for that version.
+                  Container image of the Raftery nodes. It requires version, which tells the operator what the
+                  image contains. Default: the operator's image for that version.
                 maxLength: 1024
                 minLength: 1
                 type: string
@@ -1261,7 +1128,7 @@ spec:
                               maxSize:
                                 description: |-
                                   If set, the operator expands the volume up to this size before it is full. Its storage class
-                                  must allow expansion. Needs version 0.3 or later.
+                                  must allow expansion.
                                 maxLength: 32
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
@@ -1301,12 +1168,8 @@ spec:
                           over from release e2a9e84 and has no caSecretRef.
                         type: boolean
                       retention:
-                        description: 'Deprecated: use spec.ledger.retention, which takes precedence.'
-                        maxLength: 32
+                        description: 'Removed: use spec.ledger.retention. A value blocks changes of the pods.'
                         type: string
-                        x-kubernetes-validations:
-                        - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                          rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
                       uriSecretRef:
                         description: Secret with the connection string of an existing MongoDB.
                         properties:
@@ -1338,8 +1201,6 @@ spec:
                       rule: '!has(self.caSecretRef) || has(self.uriSecretRef)'
                     - message: spec.ledger.mongodb.requireTLS can only be false with uriSecretRef and without caSecretRef
                       rule: '!has(self.requireTLS) || self.requireTLS || (has(self.uriSecretRef) && !has(self.caSecretRef))'
-                    - message: spec.ledger.mongodb.retention must be between 1h and 87600h
-                      rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
                   retention:
                     description: |-
                       Exported verdicts and intervals are deleted after this time, 1h to 87600h (ten years), for
@@ -1603,8 +1464,8 @@ spec:
                   autoCompaction:
                     description: |-
                       How much history automatic compaction keeps: a duration such as 1h, a number of revisions
-                      such as 1000, or Off. Default: from version 0.3 on, the leader compacts the older half of
-                      the history when the quota is nearly reached; earlier versions never compact.
+                      such as 1000, or Off. Default: the leader compacts the older half of the history when the
+                      quota is nearly reached.
                     maxItems: 0
                     maxProperties: 0
                     maximum: 1000000000000000.0
@@ -1621,7 +1482,7 @@ spec:
                     description: |-
                       Whether the leader also compacts when the quota or the memory limit is nearly reached, even
                       history that autoCompaction would keep. It must be set if the spec has both autoCompaction
-                      and quotas. Default: true without autoCompaction, and otherwise false. Members older than 0.11 ignore it.
+                      and quotas. Default: true without autoCompaction, and otherwise false.
                     type: boolean
                   corruptCheckTime:
                     description: |-
@@ -1665,7 +1526,7 @@ spec:
                   leaderPlacement:
                     description: |-
                       Whether a leader that has a slow network or is starved of CPU transfers leadership to a
-                      better voter. Default: true. Needs version 0.10 or later.
+                      better voter. Default: true.
                     type: boolean
                   leaseReads:
                     description: |-
@@ -1706,7 +1567,7 @@ spec:
                   maxTxnKeys:
                     description: |-
                       Maximum number of keys that a transaction may compare or read while other writes wait.
-                      Default: 20000. Needs version 0.2 or later.
+                      Default: 20000.
                     format: int32
                     maximum: 1000000000.0
                     minimum: 1.0
@@ -1720,7 +1581,7 @@ spec:
                   poolMemoryBytes:
                     description: |-
                       Memory for all requests, responses, watchers and connections of clients, at least 16Mi.
-                      Default: a part of the memory limit, or 3.4Gi without one. Needs version 0.2 or later.
+                      Default: a part of the memory limit, or 3.4Gi without one.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1742,7 +1603,7 @@ spec:
                       How a slow member moves its clients to other members. goaway asks them to reconnect, which
                       moves clients of the Service. hold also delays new connections, which moves clients that
                       list all members, but blocks those that know no other member. off does neither. Default:
-                      goaway. Needs version 0.10 or later.
+                      goaway.
                     maxItems: 0
                     maxProperties: 0
                     maximum: 0.0
@@ -1793,718 +1654,13 @@ spec:
                 type: boolean
               plainMetrics:
                 description: |-
-                  If true, port 2381 serves /metrics without TLS. Needs version 0.3 or later. A change restarts
+                  If true, port 2381 serves /metrics without TLS. A change restarts
                   the pods one at a time.
                 type: boolean
               pod:
-                description: 'Deprecated: use spec.resources and spec.podTemplate, whose fields take precedence.'
-                properties:
-                  affinity:
-                    description: 'Deprecated: use spec.podTemplate.spec.affinity.'
-                    properties:
-                      nodeAffinity:
-                        description: Describes node affinity scheduling rules for the pod.
-                        properties:
-                          preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node matches the corresponding matchExpressions; the node(s) with the highest sum are the most preferred.
-                            items:
-                              description: An empty preferred scheduling term matches all objects with implicit weight 0 (i.e. it's a no-op). A null preferred scheduling term matches no objects (i.e. is also a no-op).
-                              properties:
-                                preference:
-                                  description: A node selector term, associated with the corresponding weight.
-                                  properties:
-                                    matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
-                                      items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: The label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
-                                            type: string
-                                          values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchFields:
-                                      description: A list of node selector requirements by node's fields.
-                                      items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: The label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
-                                            type: string
-                                          values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                  type: object
-                                weight:
-                                  description: Weight associated with matching the corresponding nodeSelectorTerm, in the range 1-100.
-                                  format: int32
-                                  type: integer
-                              required:
-                              - preference
-                              - weight
-                              type: object
-                            type: array
-                          requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to an update), the system may or may not try to eventually evict the pod from its node.
-                            properties:
-                              nodeSelectorTerms:
-                                description: Required. A list of node selector terms. The terms are ORed.
-                                items:
-                                  description: A null or empty node selector term matches no objects. The requirements of them are ANDed. The TopologySelectorTerm type implements a subset of the NodeSelectorTerm.
-                                  properties:
-                                    matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
-                                      items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: The label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
-                                            type: string
-                                          values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchFields:
-                                      description: A list of node selector requirements by node's fields.
-                                      items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: The label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
-                                            type: string
-                                          values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                  type: object
-                                type: array
-                            required:
-                            - nodeSelectorTerms
-                            type: object
-                        type: object
-                      podAffinity:
-                        description: Describes pod affinity scheduling rules (e.g. co-locate this pod in the same node, zone, etc. as some other pod(s)).
-                        properties:
-                          preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
-                            items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
-                              properties:
-                                podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
-                                  properties:
-                                    labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
-                                      properties:
-                                        matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                          items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                            properties:
-                                              key:
-                                                description: key is the label key that the selector applies to.
-                                                type: string
-                                              operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                                type: string
-                                              values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                                items:
-                                                  type: string
-                                                type: array
-                                            required:
-                                            - key
-                                            - operator
-                                            type: object
-                                          type: array
-                                        matchLabels:
-                                          additionalProperties:
-                                            type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                          type: object
-                                      type: object
-                                    matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
-                                      items:
-                                        type: string
-                                      type: array
-                                    mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
-                                      items:
-                                        type: string
-                                      type: array
-                                    namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
-                                      properties:
-                                        matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                          items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                            properties:
-                                              key:
-                                                description: key is the label key that the selector applies to.
-                                                type: string
-                                              operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                                type: string
-                                              values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                                items:
-                                                  type: string
-                                                type: array
-                                            required:
-                                            - key
-                                            - operator
-                                            type: object
-                                          type: array
-                                        matchLabels:
-                                          additionalProperties:
-                                            type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                          type: object
-                                      type: object
-                                    namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
-                                      items:
-                                        type: string
-                                      type: array
-                                    topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
-                                      type: string
-                                  required:
-                                  - topologyKey
-                                  type: object
-                                weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
-                                  format: int32
-                                  type: integer
-                              required:
-                              - podAffinityTerm
-                              - weight
-                              type: object
-                            type: array
-                          requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
-                            items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
-                              properties:
-                                labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
-                                  properties:
-                                    matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                      items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: key is the label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                            type: string
-                                          values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchLabels:
-                                      additionalProperties:
-                                        type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                      type: object
-                                  type: object
-                                matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
-                                  items:
-                                    type: string
-                                  type: array
-                                mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
-                                  items:
-                                    type: string
-                                  type: array
-                                namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
-                                  properties:
-                                    matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                      items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: key is the label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                            type: string
-                                          values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchLabels:
-                                      additionalProperties:
-                                        type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                      type: object
-                                  type: object
-                                namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
-                                  items:
-                                    type: string
-                                  type: array
-                                topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
-                                  type: string
-                              required:
-                              - topologyKey
-                              type: object
-                            type: array
-                        type: object
-                      podAntiAffinity:
-                        description: Describes pod anti-affinity scheduling rules (e.g. avoid putting this pod in the same node, zone, etc. as some other pod(s)).
-                        properties:
-                          preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the anti-affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling anti-affinity expressions, etc.), compute a sum by iterating through the elements of this field and subtracting "weight" from the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
-                            items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
-                              properties:
-                                podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
-                                  properties:
-                                    labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
-                                      properties:
-                                        matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                          items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                            properties:
-                                              key:
-                                                description: key is the label key that the selector applies to.
-                                                type: string
-                                              operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                                type: string
-                                              values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                                items:
-                                                  type: string
-                                                type: array
-                                            required:
-                                            - key
-                                            - operator
-                                            type: object
-                                          type: array
-                                        matchLabels:
-                                          additionalProperties:
-                                            type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                          type: object
-                                      type: object
-                                    matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
-                                      items:
-                                        type: string
-                                      type: array
-                                    mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
-                                      items:
-                                        type: string
-                                      type: array
-                                    namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
-                                      properties:
-                                        matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                          items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                            properties:
-                                              key:
-                                                description: key is the label key that the selector applies to.
-                                                type: string
-                                              operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                                type: string
-                                              values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                                items:
-                                                  type: string
-                                                type: array
-                                            required:
-                                            - key
-                                            - operator
-                                            type: object
-                                          type: array
-                                        matchLabels:
-                                          additionalProperties:
-                                            type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                          type: object
-                                      type: object
-                                    namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
-                                      items:
-                                        type: string
-                                      type: array
-                                    topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
-                                      type: string
-                                  required:
-                                  - topologyKey
-                                  type: object
-                                weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
-                                  format: int32
-                                  type: integer
-                              required:
-                              - podAffinityTerm
-                              - weight
-                              type: object
-                            type: array
-                          requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the anti-affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the anti-affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
-                            items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
-                              properties:
-                                labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
-                                  properties:
-                                    matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                      items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: key is the label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                            type: string
-                                          values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchLabels:
-                                      additionalProperties:
-                                        type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                      type: object
-                                  type: object
-                                matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
-                                  items:
-                                    type: string
-                                  type: array
-                                mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
-                                  items:
-                                    type: string
-                                  type: array
-                                namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
-                                  properties:
-                                    matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                                      items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                        properties:
-                                          key:
-                                            description: key is the label key that the selector applies to.
-                                            type: string
-                                          operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                            type: string
-                                          values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                            items:
-                                              type: string
-                                            type: array
-                                        required:
-                                        - key
-                                        - operator
-                                        type: object
-                                      type: array
-                                    matchLabels:
-                                      additionalProperties:
-                                        type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                                      type: object
-                                  type: object
-                                namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
-                                  items:
-                                    type: string
-                                  type: array
-                                topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
-                                  type: string
-                              required:
-                              - topologyKey
-                              type: object
-                            type: array
-                        type: object
-                    type: object
-                  annotations:
-                    additionalProperties:
-                      type: string
-                    description: 'Deprecated: use spec.podTemplate.metadata.annotations.'
-                    maxProperties: 64
-                    type: object
-                  imagePullSecrets:
-                    description: 'Deprecated: use spec.podTemplate.spec.imagePullSecrets.'
-                    items:
-                      description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
-                      properties:
-                        name:
-                          description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
-                          type: string
-                      required:
-                      - name
-                      type: object
-                    maxItems: 16
-                    type: array
-                  labels:
-                    additionalProperties:
-                      type: string
-                    description: 'Deprecated: use spec.podTemplate.metadata.labels.'
-                    maxProperties: 64
-                    type: object
-                  nodeSelector:
-                    additionalProperties:
-                      type: string
-                    description: 'Deprecated: use spec.podTemplate.spec.nodeSelector.'
-                    maxProperties: 64
-                    type: object
-                  priorityClassName:
-                    description: 'Deprecated: use spec.podTemplate.spec.priorityClassName.'
-                    maxLength: 253
-                    minLength: 1
-                    type: string
-                  resources:
-                    description: 'Deprecated: use spec.resources.'
-                    properties:
-                      claims:
-                        description: |-
-                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
-
-                          This field depends on the DynamicResourceAllocation feature gate.
-
-                          This field is immutable. It can only be set for containers.
-                        items:
-                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
-                          properties:
-                            name:
-                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
-                              type: string
-                            request:
-                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
-                              type: string
-                          required:
-                          - name
-                          type: object
-                        type: array
-                      limits:
-                        additionalProperties:
-                          description: A quantity such as 500m, 0.5 or 1Gi.
-                          maxItems: 0
-                          maxProperties: 0
-                          minItems: 1
-                          minProperties: 1
-                          not:
-                            enum:
-                            - true
-                            - false
-                          pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
-                          x-kubernetes-preserve-unknown-fields: true
-                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
-                        maxProperties: 32
-                        type: object
-                      requests:
-                        additionalProperties:
-                          description: A quantity such as 500m, 0.5 or 1Gi.
-                          maxItems: 0
-                          maxProperties: 0
-                          minItems: 1
-                          minProperties: 1
-                          not:
-                            enum:
-                            - true
-                            - false
-                          pattern: a quantity such as 500m, 2 or 1Gi ^|^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
-                          x-kubernetes-preserve-unknown-fields: true
-                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
-                        maxProperties: 32
-                        type: object
-                    type: object
-                  tolerations:
-                    description: 'Deprecated: use spec.podTemplate.spec.tolerations.'
-                    items:
-                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
-                      properties:
-                        effect:
-                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
-                          type: string
-                        key:
-                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
-                          type: string
-                        operator:
-                          description: Operator represents a key's relationship to the value. Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category. Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
-                          type: string
-                        tolerationSeconds:
-                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
-                          format: int64
-                          type: integer
-                        value:
-                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
-                          type: string
-                      type: object
-                    maxItems: 64
-                    type: array
-                  topologySpreadConstraints:
-                    description: 'Deprecated: use spec.podTemplate.spec.topologySpreadConstraints.'
-                    items:
-                      description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
-                      properties:
-                        labelSelector:
-                          description: LabelSelector is used to find matching pods. Pods that match this label selector are counted to determine the number of pods in their corresponding topology domain.
-                          properties:
-                            matchExpressions:
-                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
-                              items:
-                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
-                                properties:
-                                  key:
-                                    description: key is the label key that the selector applies to.
-                                    type: string
-                                  operator:
-                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
-                                    type: string
-                                  values:
-                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
-                                    items:
-                                      type: string
-                                    type: array
-                                required:
-                                - key
-                                - operator
-                                type: object
-                              type: array
-                            matchLabels:
-                              additionalProperties:
-                                type: string
-                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
-                              type: object
-                          type: object
-                        matchLabelKeys:
-                          description: |-
-                            MatchLabelKeys is a set of pod label keys to select the pods over which spreading will be calculated. The keys are used to lookup values from the incoming pod labels, those key-value labels are ANDed with labelSelector to select the group of existing pods over which spreading will be calculated for the incoming pod. The same key is forbidden to exist in both MatchLabelKeys and LabelSelector. MatchLabelKeys cannot be set when LabelSelector isn't set. Keys that don't exist in the incoming pod labels will be ignored. A null or empty list means only match against labelSelector.
-
-                            This is a beta field and requires the MatchLabelKeysInPodTopologySpread feature gate to be enabled (enabled by default).
-                          items:
-                            type: string
-                          type: array
-                        maxSkew:
-                          description: 'MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It''s a required field. Default value is 1 and 0 is not allowed.'
-                          format: int32
-                          type: integer
-                        minDomains:
-                          description: |-
-                            MinDomains indicates a minimum number of eligible domains. When the number of eligible domains with matching topology keys is less than minDomains, Pod Topology Spread treats "global minimum" as 0, and then the calculation of Skew is performed. And when the number of eligible domains with matching topology keys equals or greater than minDomains, this value has no effect on scheduling. As a result, when the number of eligible domains is less than minDomains, scheduler won't schedule more than maxSkew Pods to those domains. If value is nil, the constraint behaves as if MinDomains is equal to 1. Valid values are integers greater than 0. When value is not nil, WhenUnsatisfiable must be DoNotSchedule.
-
-                            For example, in a 3-zone cluster, MaxSkew is set to 2, MinDomains is set to 5 and pods with the same labelSelector spread as 2/2/2: | zone1 | zone2 | zone3 | |  P P  |  P P  |  P P  | The number of domains is less than 5(MinDomains), so "global minimum" is treated as 0. In this situation, new pod with the same labelSelector cannot be scheduled, because computed skew will be 3(3 - 0) if new Pod is scheduled to any of the three zones, it will violate MaxSkew.
-                          format: int32
-                          type: integer
-                        nodeAffinityPolicy:
-                          description: |-
-                            NodeAffinityPolicy indicates how we will treat Pod's nodeAffinity/nodeSelector when calculating pod topology spread skew. Options are: - Honor: only nodes matching nodeAffinity/nodeSelector are included in the calculations. - Ignore: nodeAffinity/nodeSelector are ignored. All nodes are included in the calculations.
-
-                            If this value is nil, the behavior is equivalent to the Honor policy.
-                          type: string
-                        nodeTaintsPolicy:
-                          description: |-
-                            NodeTaintsPolicy indicates how we will treat node taints when calculating pod topology spread skew. Options are: - Honor: nodes without taints, along with tainted nodes for which the incoming pod has a toleration, are included. - Ignore: node taints are ignored. All nodes are included.
-
-                            If this value is nil, the behavior is equivalent to the Ignore policy.
-                          type: string
-                        topologyKey:
-                          description: TopologyKey is the key of node labels. Nodes that have a label with this key and identical values are considered to be in the same topology. We consider each <key, value> as a "bucket", and try to put balanced number of pods into each bucket. We define a domain as a particular instance of a topology. Also, we define an eligible domain as a domain whose nodes meet the requirements of nodeAffinityPolicy and nodeTaintsPolicy. e.g. If TopologyKey is "kubernetes.io/hostname", each Node is a domain of that topology. And, if TopologyKey is "topology.kubernetes.io/zone", each zone is a domain of that topology. It's a required field.
-                          type: string
-                        whenUnsatisfiable:
-                          description: |-
-                            WhenUnsatisfiable indicates how to deal with a pod if it doesn't satisfy the spread constraint. - DoNotSchedule (default) tells the scheduler not to schedule it. - ScheduleAnyway tells the scheduler to schedule the pod in any location,
-                              but giving higher precedence to topologies that would help reduce the
-                              skew.
-                            A constraint is considered "Unsatisfiable" for an incoming pod if and only if every possible node assignment for that pod would violate "MaxSkew" on some topology. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 3/1/1: | zone1 | zone2 | zone3 | | P P P |   P   |   P   | If WhenUnsatisfiable is set to DoNotSchedule, incoming pod can only be scheduled to zone2(zone3) to become 3/2/1(3/1/2) as ActualSkew(2-1) on zone2(zone3) satisfies MaxSkew(1). In other words, the cluster can still be imbalanced, but scheduler won't make it *more* imbalanced. It's a required field.
-                          type: string
-                      required:
-                      - maxSkew
-                      - topologyKey
-                      - whenUnsatisfiable
-                      type: object
-                    maxItems: 16
-                    type: array
+                description: 'Removed: use spec.resources and spec.podTemplate. A value blocks changes of the pods.'
                 type: object
-                x-kubernetes-validations:
-                - message: 'spec.pod.labels must not begin with raftery.dev/, or be app.kubernetes.io/name, instance, component, part-of or managed-by: the operator sets these labels'
-                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''raftery.dev/'') && !k.matches(''^app[.]kubernetes[.]io/(name|instance|component|part-of|managed-by)$''))'
-                - message: 'spec.pod.annotations must not begin with raftery.dev/: the operator sets these annotations'
-                  rule: '!has(self.annotations) || self.annotations.all(k, !k.startsWith(''raftery.dev/''))'
+                x-kubernetes-preserve-unknown-fields: true
               podTemplate:
                 default:
                   metadata: {}
@@ -3455,7 +2611,7 @@ spec:
               quotas:
                 description: |-
                   Limits on the size and the number of keys below a prefix. All matching rules apply, and only
-                  writes to a full prefix are refused. Needs version 0.11 or later, and restarts no pod.
+                  writes to a full prefix are refused. A change restarts no pod.
                 items:
                   description: A limit on the keys below a prefix.
                   properties:
@@ -3504,33 +2660,9 @@ spec:
                 - message: 'two rules have the same prefix and the same value of each: merge them'
                   rule: self.size() > 128 || self.all(a, self.exists_one(b, a.prefix == b.prefix && (has(a.each) && a.each) == (has(b.each) && b.each)))
               raft:
-                description: 'Deprecated: use spec.options, whose fields take precedence.'
-                properties:
-                  adaptive:
-                    description: 'Deprecated: use spec.options.adaptiveTimers.'
-                    type: boolean
-                  electionTimeout:
-                    description: 'Deprecated: use spec.options.electionTimeout.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
-                  heartbeatInterval:
-                    description: 'Deprecated: use spec.options.heartbeatInterval.'
-                    maxLength: 32
-                    type: string
-                    x-kubernetes-validations:
-                    - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
-                      rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                description: 'Removed: use spec.options. A value other than its former default blocks changes of the pods.'
                 type: object
-                x-kubernetes-validations:
-                - message: spec.raft.electionTimeout must be at least 5 times spec.raft.heartbeatInterval
-                  rule: '(has(self.electionTimeout) ? ((self.electionTimeout.indexOf(''d'') < 0 ? 0 : 24 * duration(self.electionTimeout.substring(0, self.electionTimeout.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.electionTimeout.substring(self.electionTimeout.indexOf(''d'') + 1)).getMilliseconds()) : 1000) >= 5 * (has(self.heartbeatInterval) ? ((self.heartbeatInterval.indexOf(''d'') < 0 ? 0 : 24 * duration(self.heartbeatInterval.substring(0, self.heartbeatInterval.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.heartbeatInterval.substring(self.heartbeatInterval.indexOf(''d'') + 1)).getMilliseconds()) : 100)'
-                - message: spec.raft.heartbeatInterval must be at least 10ms
-                  rule: '(has(self.heartbeatInterval) ? ((self.heartbeatInterval.indexOf(''d'') < 0 ? 0 : 24 * duration(self.heartbeatInterval.substring(0, self.heartbeatInterval.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.heartbeatInterval.substring(self.heartbeatInterval.indexOf(''d'') + 1)).getMilliseconds()) : 100) >= 10'
-                - message: spec.raft.electionTimeout must be at most 50s
-                  rule: '(has(self.electionTimeout) ? ((self.electionTimeout.indexOf(''d'') < 0 ? 0 : 24 * duration(self.electionTimeout.substring(0, self.electionTimeout.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.electionTimeout.substring(self.electionTimeout.indexOf(''d'') + 1)).getMilliseconds()) : 1000) <= 50000'
+                x-kubernetes-preserve-unknown-fields: true
               replicas:
                 default: 3
                 description: |-
@@ -3848,13 +2980,13 @@ spec:
                 type: string
               version:
                 description: |-
-                  Version of the Raftery nodes, for example 0.3.0. Its minor version must not be newer than
+                  Version of the Raftery nodes, 0.11.0 or later. Its minor version must not be newer than
                   the operator's. Default: the version and image that were rolled out last, or the operator's
                   version for a new cluster. Upgrading the operator therefore restarts no members.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - message: must be a version with three numbers, such as 0.3.0 or v0.3.0
+                - message: must be a version with three numbers, such as 0.13.0 or v0.13.0
                   rule: self.matches(r'^v?(0|[1-9][0-9]*)(\.(0|[1-9][0-9]*)){2}(-[0-9A-Za-z.-]+)?$')
             type: object
             x-kubernetes-validations:
@@ -4182,8 +3314,6 @@ spec:
                       - Unreachable
                       - Replacing
                       - Stopped
-                      - Removing
-                      - Abandoned
                       type: string
                     phaseSince:
                       description: Time since which the member has been in this phase.
@@ -4501,9 +3631,7 @@ spec:
                 description: Label selector of the members' pods, for the scale subresource.
                 type: string
               storage:
-                description: |-
-                  The database size, the quota and the free disk space. Absent if the members are older than
-                  0.3.0.
+                description: The database size, the quota and the free disk space.
                 properties:
                   compactedForQuota:
                     description: The revision to which the history was last compacted because the quota was nearly reached.

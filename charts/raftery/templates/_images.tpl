@@ -1,7 +1,6 @@
 {{/*
 The reference of an image. Takes the context as `root`, the name of the value as `name`, its content as `image`, and
-as defaults the `tag` and the `path` within global.imageRegistry. An image that was given as text has a `suffix`
-instead of a tag and a digest.
+as defaults the `tag` and the `path` within global.imageRegistry.
 */}}
 {{- define "raftery.image" -}}
 {{- $repository := .image.repository -}}
@@ -13,9 +12,6 @@ instead of a tag and a digest.
 {{- $repository = print $registry $path -}}
 {{- end -}}
 {{- end -}}
-{{- if hasKey .image "suffix" -}}
-{{- print $repository .image.suffix -}}
-{{- else -}}
 {{- $tag := include "raftery.text" .image.tag -}}
 {{- /* YAML has turned 1.10 into 1.1, or rounded a long number. */ -}}
 {{- if and (kindIs "float64" .image.tag) (not (regexMatch "^[0-9]{1,15}$" $tag)) -}}
@@ -27,7 +23,6 @@ instead of a tag and a digest.
 {{- end -}}
 {{- $help := printf "%s.repository is not set. Push the image to your registry, then add: --set %s.repository=REGISTRY/NAME" .name .name -}}
 {{- required $help $repository }}:{{ $tag -}}
-{{- end -}}
 {{- end -}}
 
 {{/* The names in a list of pull secrets, without repeats, separated by commas. An entry is NAME or {name: NAME}. */}}

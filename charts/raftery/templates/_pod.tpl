@@ -59,7 +59,7 @@ apply by another manager reports a conflict.
 {{- end }}
 {{- end -}}
 
-{{/* The name of port 8080. PodMonitors for the first release find the metrics by the name `http`. */}}
+{{/* The name of port 8080. PodMonitors find the metrics by the name `http`. */}}
 {{- define "raftery.probePort" -}}
 {{- if .Values.metrics.onProbePort }}http{{ else }}probes{{ end -}}
 {{- end -}}

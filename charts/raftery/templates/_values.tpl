@@ -8,12 +8,24 @@ among them, so that null removes them.
 {{- define "raftery.completeValues" -}}
 {{- /* In `affinity`, a podAntiAffinity of null turns the default off. Other charts share `global`. */ -}}
 {{- include "raftery.dropNulls" (omit .Values "affinity" "global") -}}
-{{- include "raftery.translateFirstRelease" . -}}
+{{- include "raftery.refuseRemovedValues" . -}}
 {{- include "raftery.fill" (list .Values (include "raftery.defaults" . | fromYaml)) -}}
 {{- /* An installer that creates no ClusterRole may have no rights outside its namespace. */ -}}
 {{- include "raftery.fill" (list .Values.deletionGuard (dict "enabled" .Values.rbac.create)) -}}
 {{- if and .Values.monitoring.enabled (not .Values.metrics.tlsSecretName) -}}
 {{- include "raftery.fill" (list .Values.metrics (dict "onProbePort" true)) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The values of the first chart lack the security contexts, so reusing them would remove those from the pods. */}}
+{{- define "raftery.refuseRemovedValues" -}}
+{{- range $name, $image := dict "image" .Values.image "nodeImage" .Values.nodeImage "mongodb.image" (.Values.mongodb).image -}}
+{{- if kindIs "string" $image -}}
+{{- fail (printf "%s can no longer be a string: set %s.repository and %s.tag. Pass all your values again, with --reset-values instead of --reuse-values" $name $name $name) -}}
+{{- end -}}
+{{- end -}}
+{{- if not (pick .Values "crds" "podSecurityContext" "securityContext") -}}
+{{- fail "the values of the chart e2a9e84 can no longer be reused. Pass all your values again, with --reset-values instead of --reuse-values" -}}
 {{- end -}}
 {{- end -}}
 

@@ -1,9 +1,8 @@
 {{- /*
 The example is a hook, because Helm can't create a CRD and an object of its kind in one step.
 
-In the first release it is an ordinary object. It stays one, because Helm deletes an object that leaves the manifest.
-Argo CD can't look it up, so the values of that release also count once the CRD exists. Helm validates the object
-against the installed CRD, so it gets no newer fields unless a newer value asks for them.
+An example that an earlier chart created as an ordinary object stays one, because Helm deletes an object that leaves
+the manifest. Helm validates the object against the installed CRD, so it gets no newer fields unless a value asks for them.
 */ -}}
 {{- include "raftery.completeValues" . -}}
 {{- if .Values.example.enabled }}
@@ -13,8 +12,7 @@ against the installed CRD, so it gets no newer fields unless a newer value asks 
 {{- if .Capabilities.APIVersions.Has $api }}
 {{- $existing = lookup $api "RaftCluster" .Release.Namespace .Values.example.name }}
 {{- $annotations := dig "metadata" "annotations" dict $existing }}
-{{- $isOwned := and (eq (get $annotations "meta.helm.sh/release-name") .Release.Name) (not (hasKey $annotations "helm.sh/hook")) }}
-{{- $isOrdinary = or $isOwned (and (not $existing) (hasKey .Values "firstRelease")) }}
+{{- $isOrdinary = and (eq (get $annotations "meta.helm.sh/release-name") .Release.Name) (not (hasKey $annotations "helm.sh/hook")) }}
 {{- end }}
 {{- if or $isOrdinary (not $existing) }}
 apiVersion: {{ $api }}

@@ -29,7 +29,6 @@ pub(crate) static NOT_ASKED: Admission = Admission {
 /// The result of a dry run of a new pod. The default holds up no restart, so a caller need only ask
 /// Kubernetes if a plan without it would stop a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Admission {
     /// Why the API server would refuse the pod, even after its predecessor has ended.
     pub refusal: Option<String>,
@@ -47,7 +46,6 @@ pub struct Admission {
 
 /// Where members can move with their volumes. An ordinal about which nothing is known has no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Mobility {
     /// The ordinals whose volume reaches only Kubernetes nodes that the template of the spec does
     /// not select, although other nodes would take its pods. Taints never put an ordinal here.

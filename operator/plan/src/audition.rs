@@ -94,7 +94,6 @@ impl<'a> ClusterView<'a> {
                 false,
                 "the annotation raftery.dev/skip-comparison names its image",
             ),
-            Comparison::Unsupported => (false, "its version is older than 0.10.0"),
             Comparison::NotAsked if is_overdue => (false, "it does not accept the request"),
             Comparison::Unknown(evidence) if is_overdue => (false, evidence.as_str()),
             Comparison::NotAsked | Comparison::Unknown(_) | Comparison::Different(..) => {

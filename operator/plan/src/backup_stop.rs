@@ -25,7 +25,7 @@ pub struct Backup {
     pub revision: Option<i64>,
     /// The pod reports now that this revision restores, and is one of this cluster.
     pub is_current: bool,
-    /// The pod answers, and uploads on request. Before 0.10.0, it only does so when it ends.
+    /// The pod answers, and uploads on request.
     pub can_flush: bool,
 }
 
@@ -67,11 +67,10 @@ pub enum Doubt {
     /// A member that didn't respond may have later writes.
     NoLeader,
     /// The backup had an error or a fork, or its pod gave no status.
+    #[serde(alias = "OldPod")]
     NotCurrent,
     /// The revision rose while the members ended, so nobody may have seen the last one.
     LateWrites,
-    /// The pod made its last upload when it ended, and could not report it.
-    OldPod,
 }
 
 impl Stop {
@@ -103,10 +102,6 @@ impl Stop {
                 stop.doubt = [
                     (!has_leader, Doubt::NoLeader),
                     (!backup.is_current, Doubt::NotCurrent),
-                    (
-                        !backup.can_flush && backup.revision < stop.revision,
-                        Doubt::OldPod,
-                    ),
                 ]
                 .into_iter()
                 .find_map(|(holds, doubt)| holds.then_some(doubt));
@@ -146,7 +141,6 @@ impl Stop {
     /// Judges a backup whose newest revision is `stored`, once the stop is over.
     pub fn outcome(&self, stored: Option<i64>) -> Option<Outcome> {
         (!self.is_under_way()).then_some(match self.doubt {
-            Some(Doubt::OldPod) => Outcome::Unconfirmed(Doubt::OldPod),
             _ if stored < self.revision => Outcome::Incomplete,
             Some(doubt) => Outcome::Unconfirmed(doubt),
             None => Outcome::Complete,

@@ -29,7 +29,7 @@ impl ClusterView<'_> {
         let own = self.node(ordinal).and_then(|node| node.identity.as_ref());
         own.is_some_and(|own| {
             own.open
-                && own.moved.is_none()
+                && own.moved_from.is_none()
                 && own.quarantined.is_none()
                 && !self.is_left_behind(own)
                 && own.own_record().is_some_and(|record| !record.is_learner)

@@ -11,6 +11,8 @@ pub enum Obstacle {
     NameTaken,
     /// The Secret with the CAs is damaged or outdated.
     SecretIncomplete,
+    /// A member runs a release that this operator does not support.
+    OldMembers,
     /// The volumes do not belong to one cluster, or are at the wrong ordinals.
     ClusterConflict,
     /// No leader with a quorum responds.
@@ -55,6 +57,7 @@ impl Obstacle {
         match self {
             Self::NameTaken => "NameTaken",
             Self::SecretIncomplete => "SecretIncomplete",
+            Self::OldMembers => "OldMembers",
             Self::ClusterConflict => "ClusterConflict",
             Self::QuorumLost => "QuorumLost",
             Self::OperatorRefused => "OperatorRefused",

@@ -49,16 +49,12 @@ pub(crate) fn open(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     if view.notes.founded && view.awaits_users() {
-        return Some(wait_for_users(view));
+        let summary = "waiting for the users of spec.auth before clients are accepted";
+        return Some(Decision::wait(summary));
     }
-    if view.spec.awaits_import {
-        if (view.identities()).any(|(_, own)| !own.can_import_and_recover) {
-            return Some(refuse_old_members(view));
-        }
-        if view.notes.founded {
-            let summary = "let the cluster wait for an import";
-            return Some(Decision::step(Step::AwaitImport, summary));
-        }
+    if view.notes.founded && view.spec.awaits_import {
+        let summary = "let the cluster wait for an import";
+        return Some(Decision::step(Step::AwaitImport, summary));
     }
     if view.notes.founded {
         return Some(Decision::step(Step::Open, "let the cluster accept clients"));
@@ -178,27 +174,6 @@ fn refuse_emptied_volumes(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         "all disks are empty, but PVC {claim} belonged to a member"
     ))
     .advise(format!("Restore the volumes. {outcome} run {delete}."))
-}
-
-fn refuse_old_members(view: &ClusterView<'_>) -> Decision {
-    conflict_decision("spec.bootstrap.manual needs members of version 0.5.0 or later".to_owned())
-        .advise(format!(
-            "The cluster has no data yet. Delete it and its PVCs, and create it again with a \
-             later spec.version. To start empty instead, remove spec.bootstrap with {}.",
-            view.edit_command()
-        ))
-}
-
-fn wait_for_users(view: &ClusterView<'_>) -> Decision {
-    let wait = Decision::wait("waiting for the users of spec.auth before clients are accepted");
-    if view.auth().is_some() {
-        return wait;
-    }
-    wait.advise(
-        "spec.auth needs members of version 0.6.0 or later. If they are older, delete the \
-         cluster, which has no data yet, and its PVCs, and create it again with a later \
-         spec.version.",
-    )
 }
 
 fn conflict_decision(summary: String) -> Decision {

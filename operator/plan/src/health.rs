@@ -12,7 +12,7 @@ pub(crate) const CRASH_LOOP_RESTARTS: u32 = 3;
 /// minutes for this many restarts.
 const IO_ERROR_RESTARTS: u32 = 5;
 const EXIT_IO_ERROR: i32 = 11;
-pub(crate) const EXIT_DATA_DAMAGED: i32 = 12;
+const EXIT_DATA_DAMAGED: i32 = 12;
 /// Time limit for pulling an image, and for reading the disk, while there is no error.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(900);
 /// After a reboot, the status of a pod may show its old container for this long.
@@ -221,7 +221,6 @@ impl<'a> ClusterView<'a> {
                 .then_some(Fault::VolumeUnavailable);
         }
         let is_damage = |exit: &Exit| match exit.code {
-            _ if self.is_failed_conversion(ordinal, exit) => false,
             EXIT_IO_ERROR => self.recent_restarts(ordinal) >= IO_ERROR_RESTARTS,
             code => code == EXIT_DATA_DAMAGED,
         };
@@ -238,10 +237,7 @@ impl<'a> ClusterView<'a> {
         let Some(pod) = self.pod(ordinal) else {
             return false;
         };
-        let is_converting = matches!(pod.container, Container::Exited | Container::Starting)
-            && (pod.last_exit.as_ref())
-                .is_some_and(|exit| self.is_failed_conversion(ordinal, exit));
-        if is_converting || self.responds(ordinal) || self.is_machine_away(ordinal) {
+        if self.responds(ordinal) || self.is_machine_away(ordinal) {
             return false;
         }
         match pod.container {

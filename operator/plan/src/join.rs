@@ -120,10 +120,7 @@ fn why_drop<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Option<Str
             view.difference(learner).is_some(),
             "its data differs from that of the voters",
         ),
-        (
-            hangs && (!view.may_be_converting(ordinal) || view.fault(learner).is_some()),
-            "it does not respond to the leader",
-        ),
+        (hangs, "it does not respond to the leader"),
     ];
     reasons
         .into_iter()

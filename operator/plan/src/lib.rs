@@ -32,6 +32,7 @@ mod moved;
 mod node_pool;
 mod notes;
 mod observed;
+mod old_members;
 mod placement;
 mod plan;
 mod quarantine;
@@ -53,7 +54,6 @@ mod step;
 mod stop;
 mod supply;
 mod survivors;
-pub mod takeover;
 mod template;
 pub mod users;
 mod veto;
@@ -74,11 +74,10 @@ pub use notes::{
 };
 pub use observed::{
     Alarm, AuthReport, Blocker, Claim, ClaimSize, ClaimTemplate, Comparison, Container, Disk, Exit,
-    Identity, Import, LedgerExport, Machine, MachineState, Member, MemoryPressure, Moved,
-    NodeReport, ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet,
-    WaitingFor,
+    Identity, Import, LedgerExport, Machine, MachineState, Member, MemoryPressure, NodeReport,
+    ObjectVersion, Observed, Ordinal, Pod, Role, Shedding, Space, StatefulSet, WaitingFor,
 };
-pub use plan::{Plan, PlanState, Workload, plan, plan_with_admission};
+pub use plan::{Plan, PlanState, Workload, plan};
 pub use shortage::Shortage;
 pub use spec::{FailSlow, Growth, RecoverRequest, Spec, TransferRequest};
 pub use step::{Grace, Step};

@@ -5,9 +5,8 @@
 //! a new lineage, and the other ordinals join it with empty disks.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
-use crate::decision::{Decision, Obstacle};
+use crate::decision::Decision;
 use crate::notes::Recovery;
 use crate::observed::Identity;
 use crate::step::Step;
@@ -16,14 +15,17 @@ use crate::{quarantine, size};
 
 /// Plans while there is no leader. Returns `None` unless all data comes from elsewhere.
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
-    let copies = || view.identities().filter(|(_, own)| own.moved.is_some());
+    let copies = || {
+        view.identities()
+            .filter(|(_, own)| own.moved_from.is_some())
+    };
     let (ordinal, best) = copies().max_by_key(|(ordinal, own)| {
         let votes = own.own_record().is_some_and(|record| !record.is_learner);
         (own.last_entry, votes, Reverse(*ordinal))
     })?;
     // A member that has received nothing yet knows no addresses.
     let is_local = |own: &Identity| {
-        own.lineage != best.lineage || (own.moved.is_none() && own.own_record().is_some())
+        own.lineage != best.lineage || (own.moved_from.is_none() && own.own_record().is_some())
     };
     // The new lineage may have acknowledged writes that no copy has.
     let was_succeeded = view
@@ -33,11 +35,8 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     if was_succeeded || view.identities().any(|(_, own)| is_local(own)) {
         return None;
     }
-    let from = &best.moved.as_ref()?.from;
+    let from = best.moved_from.as_ref()?;
     let context = format!("the volumes are copies from {from}");
-    if copies().any(|(_, own)| !own.is_held()) {
-        return Some(ask_for_upgrade(view).in_context(&context));
-    }
     if let Some(wait) = wait_for_copies(view, ordinal) {
         return Some(wait.in_context(&context));
     }
@@ -78,7 +77,7 @@ impl<'a> ClusterView<'a> {
     pub(crate) fn refresh_recovery(&mut self) {
         let noted = self.notes.recovery.map(|recovery| recovery.ended);
         let succeeds = |own: &Identity, copy: &Identity| {
-            own.moved.is_none()
+            own.moved_from.is_none()
                 && own.cluster_id == copy.cluster_id
                 && own.lineage != copy.lineage
                 && own.removed.contains(&copy.member_id)
@@ -90,7 +89,7 @@ impl<'a> ClusterView<'a> {
         });
         let has_successor = |ended| {
             self.identities()
-                .any(|(_, own)| own.lineage != ended && own.moved.is_none())
+                .any(|(_, own)| own.lineage != ended && own.moved_from.is_none())
         };
         if let Some(ended) = ended.or(noted.filter(|ended| has_successor(*ended))) {
             self.notes.recovery = Some(Recovery {
@@ -150,15 +149,4 @@ fn wait_for_copies(view: &ClusterView<'_>, best: u32) -> Option<Decision> {
         wait.advice.as_deref().unwrap_or_default()
     );
     Some(wait.in_context("waiting for all copies").advise(advice))
-}
-
-fn ask_for_upgrade(view: &ClusterView<'_>) -> Decision {
-    Decision::wait("members older than 0.3.0 cannot continue at other addresses")
-        .because(Obstacle::ClusterConflict)
-        .stalls_after(Duration::ZERO)
-        .advise(format!(
-            "Set spec.version to 0.3.0 or later with {}. Until then, the members keep connecting \
-             to the original cluster.",
-            view.edit_command()
-        ))
 }

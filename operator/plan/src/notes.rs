@@ -97,9 +97,6 @@ pub struct Notes {
     /// Set from the decision to continue with one copy until the other copies are gone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<Recovery>,
-    /// After a takeover, ordinal and UID of each claim whose content is not known yet.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) old_claims: Vec<(u32, String)>,
 }
 
 /// One member continues alone, under a new lineage.

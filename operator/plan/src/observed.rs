@@ -44,6 +44,18 @@ pub struct Observed {
     pub ordinals: BTreeMap<u32, Ordinal>,
 }
 
+impl Observed {
+    /// Returns the ordinal of a member that reports a release which this operator does not support.
+    pub fn old_member(&self) -> Option<u32> {
+        let mut ordinals = self.ordinals.iter();
+        ordinals.find_map(|(ordinal, seen)| seen.is_too_old.then_some(*ordinal))
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.blocker.is_some() || self.old_member().is_some()
+    }
+}
+
 /// An object that the operator must not overwrite, with a description for users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocker {
@@ -88,9 +100,6 @@ pub struct Ordinal {
     pub pod: Option<Pod>,
     /// Where the pod is scheduled.
     pub place: Option<Place>,
-    /// That node would not take the pod again, because of its labels or a taint other than a drain's.
-    /// Only [`crate::plan()`] reads it, in place of [`crate::Admission::stranded`].
-    pub is_barred: bool,
     /// The claim of the data volume.
     pub claim: Option<Claim>,
     /// The Kubernetes node of the pod. For a pod that is not scheduled, the Kubernetes node to
@@ -102,8 +111,10 @@ pub struct Ordinal {
     pub is_cordoned: bool,
     /// The status that the node reported; `None` if it did not respond.
     pub node: Option<NodeReport>,
-    /// The node responds, and its version can erase its own data for a restore in place.
-    pub can_reset: bool,
+    /// The node has reported its status, even if a restore hides that report.
+    pub has_reported: bool,
+    /// The member reports a highest cluster version that this operator does not support.
+    pub is_too_old: bool,
     /// The node runs, but TLS with the operator fails, whichever side refuses the other.
     pub refuses_operator: bool,
     /// When the certificate that the node presents to clients expires.
@@ -266,8 +277,6 @@ pub struct Identity {
     pub open: bool,
     /// Set for ever once the cluster has waited for an import.
     pub import: Option<Import>,
-    /// The node's version has imports, and recoveries from a lost quorum.
-    pub can_import_and_recover: bool,
     /// `None` while the cluster version has no users.
     pub auth: Option<AuthReport>,
     /// The lineages that its own has replaced after a lost quorum.
@@ -302,11 +311,12 @@ pub struct Identity {
     pub ledger: LedgerExport,
     /// Term and index of the last entry of its log.
     pub last_entry: (u64, u64),
-    /// Set if the disk is a copy from another address.
-    pub moved: Option<Moved>,
+    /// If the disk is a copy, the peer URL that its member has in the data. The node then takes no
+    /// part in Raft.
+    pub moved_from: Option<String>,
     /// The active alarms.
     pub alarms: Vec<Alarm>,
-    /// `None` if the node is too old to report its space and its alarms.
+    /// `None` if the node reports no quota.
     pub space: Option<Space>,
     /// How its data compares with that of other members.
     pub comparison: Comparison,
@@ -333,7 +343,7 @@ impl Identity {
     }
 
     pub(crate) fn is_held(&self) -> bool {
-        self.moved.as_ref().is_some_and(|moved| moved.is_held)
+        self.moved_from.is_some()
     }
 
     pub(crate) fn refuses_data(&self) -> bool {
@@ -345,8 +355,6 @@ impl Identity {
 /// What a node's process has found out about its data. Each text is the evidence, for users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Comparison {
-    /// The node is too old to compare.
-    Unsupported,
     /// This process has not been asked.
     NotAsked,
     /// No other member could be compared so far.
@@ -393,15 +401,6 @@ pub struct AuthReport {
     pub declared: Vec<String>,
 }
 
-/// Where a disk comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Moved {
-    /// The peer URL that its member has in the data.
-    pub from: String,
-    /// The node has noticed, and takes no part in Raft. Nodes older than 0.3.0 do not notice.
-    pub is_held: bool,
-}
-
 /// An alarm of etcd's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alarm {
@@ -422,7 +421,7 @@ pub struct Space {
     pub disk: Option<Disk>,
     /// The revision to which the node last compacted to stay below the quota; 0 if it never did.
     pub compacted_for_quota: i64,
-    /// `None` if there is enough memory, or the node is too old to tell.
+    /// `None` if there is enough memory.
     pub memory_pressure: Option<MemoryPressure>,
 }
 

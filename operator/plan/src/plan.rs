@@ -13,17 +13,16 @@ use crate::spec::Spec;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    audition, disks, expansion, fail_slow, founding, join, leadership, moved, placement,
-    quarantine, recovery, replace, restore, rollout, size, slot, split, stop, takeover, volumes,
+    audition, disks, expansion, fail_slow, founding, join, leadership, moved, old_members,
+    placement, quarantine, recovery, replace, restore, rollout, size, slot, split, stop, volumes,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
 
 /// The parts that plan for a cluster with a leader, the most urgent first. The first step wins. If
 /// no part has a step, the plan reports the first wait.
-const WITH_LEADER: [Part; 24] = [
+const WITH_LEADER: [Part; 23] = [
     quarantine::report,
-    takeover::mark_old_claims,
     replace::plan,
     leadership::transfer_from_differing_leader,
     audition::report_difference,
@@ -82,7 +81,7 @@ impl Plan {
 pub enum PlanState {
     /// `spec.paused` is true. The summary says what the operator would do.
     Paused,
-    /// Objects or volumes of somebody else are in the way.
+    /// Objects or volumes of somebody else are in the way, or the members are too old.
     Blocked,
     /// `spec.replicas` is 0, and nothing keeps the pods from ending.
     Stopped,
@@ -118,20 +117,9 @@ pub struct Workload {
     pub min_available: u32,
 }
 
-/// Plans the next step. `notes` are those of the last plan that was stored.
-pub fn plan(spec: &Spec, observed: &Observed, notes: Notes, now: Timestamp) -> Plan {
-    let barred = observed.ordinals.iter().filter(|(_, seen)| seen.is_barred);
-    let admission = Admission {
-        stranded: barred.map(|(ordinal, _)| *ordinal).collect(),
-        // This caller cannot pass the Service's copy, so the stored notes stand in for it.
-        attempt: notes.attempt.clone(),
-        ..Admission::default()
-    };
-    plan_with_admission(spec, observed, &admission, notes, now)
-}
-
-/// Like [`plan`], but stops no working pod whose successor could not start.
-pub fn plan_with_admission(
+/// Plans the next step. `notes` are those of the last plan that was stored. No working pod is stopped
+/// whose successor could not start.
+pub fn plan(
     spec: &Spec,
     observed: &Observed,
     admission: &Admission,
@@ -180,6 +168,7 @@ fn plan_for(
     let conflict = || founding::find_conflict(&view).or_else(|| split::report(&view));
     let conflict = || conflict().filter(|_| restoring.is_none());
     let blocked = observed.blocker.as_ref().map(report_blocker);
+    let blocked = blocked.or_else(|| old_members::report(&view));
     if let Some(wait) = blocked.or_else(conflict) {
         return assemble(view, PlanState::Blocked, wait);
     }

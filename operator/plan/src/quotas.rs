@@ -98,7 +98,7 @@ impl Usage {
     }
 }
 
-/// The report of a member that supports quotas.
+/// The rules that a member has applied.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The cluster version has quotas.
@@ -132,9 +132,7 @@ pub enum Plan {
     Invalid,
     /// No leader reports the rules.
     NoLeader,
-    /// The leader does not support quotas.
-    OldLeader,
-    /// The leader supports quotas, but the cluster version is still too low.
+    /// The cluster version is still too low for quotas.
     AwaitVersion,
     /// The first rules would shorten the retention of a member, and nobody has chosen that.
     AwaitChoice,
@@ -162,8 +160,10 @@ pub fn plan(
     match report {
         _ if wanted.is_empty() && report.is_none_or(|it| it.rules.is_empty()) => Plan::Unused,
         _ if !view.knows_members() => Plan::NoLeader,
-        None => Plan::OldLeader,
-        Some(report) if !report.is_enabled => Plan::AwaitVersion,
+        None
+        | Some(Report {
+            is_enabled: false, ..
+        }) => Plan::AwaitVersion,
         Some(report) if report.rules.iter().map(|it| &it.rule).eq(wanted) => Plan::Applied,
         Some(report) if report.rules.is_empty() && is_compaction_undecided => Plan::AwaitChoice,
         Some(_) if main.workload.is_none() => Plan::ReadOnly,

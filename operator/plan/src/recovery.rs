@@ -55,12 +55,9 @@ pub(crate) fn fill_wait(view: &ClusterView<'_>, decision: Decision) -> Decision 
 }
 
 fn end_old_member(view: &ClusterView<'_>, is_due: impl Fn(u32) -> bool) -> Option<Decision> {
-    let (ordinal, own) = view.all_identities().find(|(ordinal, own)| {
-        is_due(*ordinal)
-            && view.has_ended(own.lineage)
-            && own.can_import_and_recover
-            && !own.is_held()
-    })?;
+    let (ordinal, own) = view
+        .all_identities()
+        .find(|(ordinal, own)| is_due(*ordinal) && view.has_ended(own.lineage) && !own.is_held())?;
     let (id, lineage, name) = (own.member_id, own.lineage, view.spec.pod_name(ordinal));
     let step = Step::EndLineage {
         id,
@@ -109,9 +106,6 @@ fn check(view: &ClusterView<'_>, request: &RecoverRequest) -> Result<u32, String
             "the request is for lineage {}, but the member has lineage {}",
             request.lineage, own.lineage
         )),
-        Some((_, own)) if !own.can_import_and_recover => {
-            Err(format!("it is too old. {}", view.advise_upgrade()))
-        }
         Some((ordinal, _)) => Ok(ordinal),
     }
 }
@@ -187,7 +181,7 @@ impl ClusterView<'_> {
     /// Returns whether the pod at this ordinal may pass the fence, or `None` if that is not known now.
     pub fn is_admitted(&self, ordinal: u32) -> Option<bool> {
         let node = self.node(ordinal)?;
-        let is_current = |own: &Identity| own.moved.is_none() && !self.is_left_behind(own);
+        let is_current = |own: &Identity| own.moved_from.is_none() && !self.is_left_behind(own);
         Some(self.pending_recovery().is_none() && node.identity.as_ref().is_some_and(is_current))
     }
 

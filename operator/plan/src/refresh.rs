@@ -18,7 +18,6 @@ impl<'a> ClusterView<'a> {
             self.notes.size = Some(self.spec.replicas);
         }
         self.refresh_identity();
-        self.refresh_old_claims();
         self.refresh_class();
         self.refresh_growth();
         self.refresh_fallback();

@@ -70,7 +70,6 @@ pub struct Reset {
 /// A cluster that a restore bootstraps, in place or after a disaster. The client Service has a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Attempt {
     /// The ID of the new cluster.
     pub cluster_id: ClusterId,
@@ -83,7 +82,6 @@ pub struct Attempt {
 
 /// Whether the cluster of an [`Attempt`] can open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AttemptState {
     /// It has never been allowed to import, so it has no data.
     Closed,
@@ -160,7 +158,7 @@ pub struct Report {
     pub last_write: Option<LastWrite>,
     /// Lets the next pod skip the work that this one has done. That pod checks whether it still holds.
     pub receipt: Option<String>,
-    /// The pod is still comparing the backup with the cluster. Pods before 0.11.0 do that only behind the fence.
+    /// The pod is still comparing the backup with the cluster.
     pub is_preparing: bool,
     /// An error that delays this comparison.
     pub hindrance: Option<String>,

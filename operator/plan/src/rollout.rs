@@ -178,8 +178,7 @@ fn is_broken(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> bool {
         let has_data = view
             .node(ordinal)
             .is_some_and(|node| node.identity.is_some());
-        return view.is_too_old_to_recover(ordinal)
-            || (has_data && view.uptime(pod) >= patience && is_cut_off(view, ordinal));
+        return has_data && view.uptime(pod) >= patience && is_cut_off(view, ordinal);
     }
     // A pod that is about to work must not get a template that may not.
     let is_safe = !view.is_on_trial();

@@ -27,7 +27,6 @@ pub(crate) fn statefulset_replicas(view: &ClusterView<'_>) -> u32 {
         .max(wanted_ordinals(view));
     let is_in_doubt =
         !view.knows_members() && (view.notes.founded || view.pods().any(|(_, pod)| pod.ready));
-    let needed = needed.max(view.pods_for_old_claims());
     if is_in_doubt {
         needed.max(view.pods_requested())
     } else {

@@ -69,7 +69,7 @@ impl<'a> ClusterView<'a> {
         };
         let mut survivors: Vec<_> = self
             .identities()
-            .filter(|(_, own)| own.open && own.moved.is_none() && own.own_record().is_some())
+            .filter(|(_, own)| own.open && own.moved_from.is_none() && own.own_record().is_some())
             .filter(|(_, own)| !is_removed(own.member_id))
             .collect();
         survivors.sort_by_key(|(ordinal, own)| {
@@ -104,7 +104,6 @@ impl<'a> ClusterView<'a> {
         let has_backup = self.spec.has_backup || self.spec.restores_backup;
         let more = if let Some(lost) = self.lost_quorum() {
             let (ordinal, best) = lost.survivors[0];
-            let upgrade = Some(self.advise_upgrade()).filter(|_| !best.can_import_and_recover);
             let withdraw = format!("annotate raftcluster {name} raftery.dev/recover-");
             let again = (self.notes.handled.recover.as_ref()).map(|_| {
                 let withdraw = self.spec.kubectl(&withdraw);
@@ -141,10 +140,9 @@ impl<'a> ClusterView<'a> {
                 }
             }));
             format!(
-                "{effect} {quarantines}{}{}{}",
+                "{effect} {quarantines}{}{}",
                 backup.unwrap_or_default(),
-                again.unwrap_or_default(),
-                upgrade.unwrap_or_default()
+                again.unwrap_or_default()
             )
         } else if self.identities().any(|(_, own)| own.is_importing()) {
             "If they cannot return and the import has never finished, delete the RaftCluster and \
@@ -162,7 +160,7 @@ impl<'a> ClusterView<'a> {
                 let command = self
                     .spec
                     .kubectl(&format!("raftery restore {name} --discard"));
-                format!("{restore} From version 0.10.0 on, {command} restores it in place.")
+                format!("{restore} {command} restores it in place.")
             } else {
                 restore
             };
@@ -190,20 +188,6 @@ impl<'a> ClusterView<'a> {
             .values()
             .map(|seen| seen.node.as_ref());
         nodes.len() > 0 && nodes.all(|node| node.is_some_and(|node| node.identity.is_none()))
-    }
-
-    pub(crate) fn advise_upgrade(&self) -> String {
-        format!(
-            "Members older than 0.5.0 cannot recover: first set spec.version to 0.5.0 or later \
-             with {}. The operator then restarts the members that are left.",
-            self.edit_command()
-        )
-    }
-
-    /// Returns whether the member at this ordinal needs another version before it could continue.
-    pub(crate) fn is_too_old_to_recover(&self, ordinal: u32) -> bool {
-        let mut survivors = self.lost_quorum().into_iter().flat_map(|it| it.survivors);
-        survivors.any(|(at, own)| at == ordinal && !own.can_import_and_recover)
     }
 
     /// Returns whether a voter runs with its data, or its pod is on its way.

@@ -51,8 +51,8 @@ pub enum Plan {
     Unmanaged,
     /// No leader tells what is declared.
     NoLeader,
-    /// The cluster version has no users.
-    OldMembers,
+    /// The cluster version is still too low for users.
+    AwaitVersion,
     /// The pods that ignore certificates would refuse the clients that rely on theirs.
     AwaitMutualTls,
     /// The users differ from the spec, but the operator must not change them.
@@ -74,7 +74,7 @@ impl Plan {
             Self::Withdraw => Some("WithdrawUsers"),
             Self::Unmanaged
             | Self::NoLeader
-            | Self::OldMembers
+            | Self::AwaitVersion
             | Self::AwaitMutualTls
             | Self::ReadOnly
             | Self::Declared => None,
@@ -100,7 +100,7 @@ pub fn plan(view: &ClusterView<'_>, inputs: &Inputs) -> Plan {
     let plan = match (&view.spec.users, view.auth()) {
         (None, Some(auth)) if was_declared(auth, inputs) => Plan::Withdraw,
         (None, _) => Plan::Unmanaged,
-        (Some(_), None) if view.knows_members() => Plan::OldMembers,
+        (Some(_), None) if view.knows_members() => Plan::AwaitVersion,
         (Some(_), None) => Plan::NoLeader,
         (Some(_), Some(auth)) if matches(auth, inputs) => Plan::Declared,
         (Some(_), Some(auth)) if would_refuse_clients(view, auth, inputs) => Plan::AwaitMutualTls,

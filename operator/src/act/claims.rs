@@ -2,7 +2,6 @@
 //! them what has run.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -45,28 +44,11 @@ pub(crate) async fn disown_claims(
     name: &str,
     uid: &str,
 ) -> Result<(), Error> {
-    let mut owned = cache.claims.of_cluster(objects.namespace, name);
-    owned.retain(|claim| {
-        let mut owners = claim.metadata.owner_references.iter().flatten();
-        owners.any(|owner| owner.uid == uid)
-    });
-    let owned: Vec<_> = owned.into_iter().map(Arc::unwrap_or_clone).collect();
-    disown(objects, &owned, uid).await
-}
-
-/// Removes the RaftCluster with this UID from the owners of these claims.
-pub(crate) async fn disown(
-    objects: Objects<'_>,
-    claims: &[PersistentVolumeClaim],
-    uid: &str,
-) -> Result<(), Error> {
     let mut results = Vec::new();
-    for claim in claims {
-        if claim.metadata.namespace.as_deref() == Some(objects.namespace)
-            && let Some(patch) = disown_patch(claim, uid)
-        {
+    for claim in cache.claims.of_cluster(objects.namespace, name) {
+        if let Some(patch) = disown_patch(&claim, uid) {
             let result = objects
-                .patch::<PersistentVolumeClaim>(&claim.name_any(), &version_of(claim), patch)
+                .patch::<PersistentVolumeClaim>(&claim.name_any(), &version_of(&*claim), patch)
                 .await;
             results.push(result.map(drop));
         }

@@ -15,11 +15,10 @@ use super::patterns::{BACKUP_HISTORY, TIME};
 )]
 pub(crate) struct BootstrapSpec {
     /// If set, the new cluster serves no client until `kubectl raftery import` has loaded a snapshot.
-    /// Needs version 0.5 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) manual: Option<ManualBootstrap>,
     /// If set, the new cluster serves no client until a backup is restored into it. A cluster that
-    /// has data keeps it. Omitted settings are taken from spec.backup. Needs version 0.7 or later.
+    /// has data keeps it. Omitted settings are taken from spec.backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<RestoreSpec>,
 }

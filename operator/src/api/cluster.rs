@@ -12,7 +12,6 @@ use super::backup::{BackupSettings, BackupSpec};
 use super::bootstrap::{BootstrapSpec, RestoreSpec};
 use super::clients::ClientService;
 use super::defaults::DefaultSection;
-use super::deprecated::{DeprecatedBehaviour, DeprecatedPod, DeprecatedRaft};
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
 use super::metadata::Metadata;
@@ -22,6 +21,7 @@ use super::options::OptionsSpec;
 use super::patterns::{IMAGE, VERSION};
 use super::pod_template::PodTemplate;
 use super::quotas::{QuotaSpec, RULES_MAX, distinct_prefixes};
+use super::removed::{Opaque, opaque_schema};
 use super::scoring::ScoringSpec;
 use super::status::RaftClusterStatus;
 use super::storage::StorageSpec;
@@ -134,15 +134,15 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 0, max = 9))]
     pub(crate) replicas: i32,
-    /// Version of the Raftery nodes, for example 0.3.0. Its minor version must not be newer than
+    /// Version of the Raftery nodes, 0.11.0 or later. Its minor version must not be newer than
     /// the operator's. Default: the version and image that were rolled out last, or the operator's
     /// version for a new cluster. Upgrading the operator therefore restarts no members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = VERSION))]
     #[schemars(length(max = 64))]
     pub(crate) version: Option<String>,
-    /// Container image of the Raftery nodes. Also set version, which tells the operator what the
-    /// image contains; leaving it out is deprecated. Default: the operator's image for that version.
+    /// Container image of the Raftery nodes. It requires version, which tells the operator what the
+    /// image contains. Default: the operator's image for that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = IMAGE))]
     pub(crate) image: Option<String>,
@@ -164,7 +164,7 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
     /// If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
-    /// or a PVC, and a new cluster first restores it. Needs version 0.7 or later, and restarts no
+    /// or a PVC, and a new cluster first restores it. A change restarts no
     /// member. Removing this field keeps the existing backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<BackupSpec>>,
@@ -172,7 +172,7 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default)]
     pub(crate) storage: StorageSpec,
     /// Limits on the size and the number of keys below a prefix. All matching rules apply, and only
-    /// writes to a full prefix are refused. Needs version 0.11 or later, and restarts no pod.
+    /// writes to a full prefix are refused. A change restarts no pod.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = RULES_MAX), extend("x-kubernetes-validations" = distinct_prefixes()))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -215,10 +215,10 @@ pub(crate) struct RaftClusterSpec {
     pub(crate) client_access: Option<ClientAccess>,
     /// If set, clients must log in as a user, with a certificate or a password. The Secret
     /// `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
-    /// authentication on. Needs version 0.6 or later, and restarts no pod.
+    /// authentication on. A change restarts no pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthSpec>,
-    /// If true, port 2381 serves /metrics without TLS. Needs version 0.3 or later. A change restarts
+    /// If true, port 2381 serves /metrics without TLS. A change restarts
     /// the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plain_metrics: Option<bool>,
@@ -244,15 +244,18 @@ pub(crate) struct RaftClusterSpec {
     /// Settings for the members' pods. A change restarts the pods one at a time.
     #[serde(default)]
     pub(crate) pod_template: PodTemplate,
-    /// Deprecated: use spec.options, whose fields take precedence.
+    /// Removed: use spec.options. A value other than its former default blocks changes of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) raft: Option<DeprecatedRaft>,
-    /// Deprecated: use spec.scoring, whose fields take precedence.
+    #[schemars(schema_with = "opaque_schema")]
+    pub(super) raft: Option<Opaque>,
+    /// Removed: use spec.scoring. A value other than its former default blocks changes of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) behaviour: Option<DeprecatedBehaviour>,
-    /// Deprecated: use spec.resources and spec.podTemplate, whose fields take precedence.
+    #[schemars(schema_with = "opaque_schema")]
+    pub(super) behaviour: Option<Opaque>,
+    /// Removed: use spec.resources and spec.podTemplate. A value blocks changes of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) pod: Option<DeprecatedPod>,
+    #[schemars(schema_with = "opaque_schema")]
+    pub(super) pod: Option<Opaque>,
 }
 
 /// When a pod that is not ready may be evicted.

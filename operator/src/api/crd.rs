@@ -150,9 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn options_scoring_and_deprecated_fields_have_no_stored_defaults() {
+    fn options_and_scoring_have_no_stored_defaults() {
         let spec = spec_schema().properties.expect("has properties");
-        for section in ["options", "scoring", "raft", "behaviour", "pod"] {
+        for section in ["options", "scoring"] {
             for (name, field) in spec[section].properties.as_ref().expect("properties") {
                 assert_eq!(field.default, None, "{section}.{name}");
             }
@@ -164,8 +164,8 @@ mod tests {
         let yaml = crd_yaml().expect("prints");
         assert_eq!(
             yaml.matches("[numkMGTPE]").count(),
-            10,
-            "requests and limits of the nodes, in both spellings, of MongoDB, of backup and of restore"
+            8,
+            "requests and limits of the nodes, of MongoDB, of backup and of restore"
         );
     }
 
@@ -181,19 +181,15 @@ mod tests {
     }
 
     #[test]
-    fn the_status_that_e2a9e84_writes_is_valid() {
-        let schema = serde_json::json!(crd().spec.versions[0].schema);
-        let status = &schema["openAPIV3Schema"]["properties"]["status"];
-        let member = &status["properties"]["members"]["items"];
-        assert_eq!(
-            member["required"],
-            serde_json::json!(["id", "ordinal", "phase"])
-        );
-        let phases = member["properties"]["phase"]["enum"].to_string();
-        assert!(phases.contains("Removing") && phases.contains("Abandoned"));
-        for (name, field) in member["properties"].as_object().expect("properties") {
-            assert_eq!(field.get("default"), None, "{name}");
+    fn the_api_server_prunes_no_removed_field() {
+        let spec = serde_json::json!(spec_schema())["properties"].take();
+        for section in ["raft", "behaviour", "pod"] {
+            let schema = &spec[section];
+            assert_eq!(schema["x-kubernetes-preserve-unknown-fields"], true);
+            assert!(schema["type"] == "object" && schema.get("default").is_none());
         }
+        let mongodb = &spec["ledger"]["properties"]["mongodb"]["properties"];
+        assert_eq!(mongodb["retention"]["type"], "string");
     }
 
     /// `kubectl apply` copies the whole object into an annotation.

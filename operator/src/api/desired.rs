@@ -11,13 +11,13 @@ use super::bootstrap::RestoreSpec;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::defaults::ClusterDefaults;
 use super::disaster::AfterDisaster;
-use super::fold::fold;
 use super::invalid::{InvalidSpec, check_range};
 use super::levers::Levers;
 use super::metadata::Metadata;
 use super::monitoring::MonitoringDefaults;
 use super::pod_template::PodSettings;
 use super::quotas::parse_quotas;
+use super::removed;
 use super::status::RaftClusterStatus;
 use super::tls::DesiredTls;
 
@@ -31,7 +31,7 @@ pub(crate) const SKIP_QUEUE_ANNOTATION: &str = "raftery.dev/skip-queue";
 pub(crate) struct DesiredCluster {
     /// UID of the RaftCluster. Owner references of its objects contain it.
     pub(crate) uid: String,
-    /// The values of deprecated fields are in today's fields, and the defaults are filled in.
+    /// The defaults are filled in.
     pub(crate) spec: RaftClusterSpec,
     /// The defaults of the installation when the cluster was created.
     pub(crate) recorded_defaults: ClusterDefaults,
@@ -48,10 +48,10 @@ pub(crate) struct DesiredCluster {
     pub(crate) quotas: Result<Vec<quotas::Rule>, InvalidSpec>,
     /// The annotation `raftery.dev/restart`.
     pub(crate) restart: Option<String>,
-    /// The annotation `raftery.dev/take-over` has the UID of this RaftCluster.
-    pub(crate) take_over: bool,
     /// The cluster comes from the release e2a9e84, and keeps its ways of access. It is false at first.
     pub(crate) is_taken_over: bool,
+    /// The fields that such a cluster inherits, because its spec does not set them.
+    pub(crate) inherited_access: Option<String>,
     /// The note of a restore in place: the stored one at first, then that of the plan.
     pub(crate) restore: Option<raftery_plan::restore::Note>,
     /// Where the plan wants the next new pod. It is `None` at first.
@@ -69,8 +69,8 @@ pub(crate) struct DesiredCluster {
     pub(crate) proven: Option<Box<(PodSettings, Option<Metadata>)>>,
     /// Describes each annotation that is ignored.
     pub(crate) warnings: Vec<String>,
-    /// Describes the deprecated fields of the spec, if it has any.
-    pub(crate) deprecation: Option<String>,
+    /// What to do about the removed fields that have a value, if there are any.
+    pub(crate) removed_fields: Option<String>,
     /// The items of the namespace's LimitRanges. It is empty at first.
     pub(crate) limit_ranges: Vec<LimitRangeItem>,
     /// The operator's pull secrets, for pods whose spec names none. It is empty at first.
@@ -93,7 +93,10 @@ impl DesiredCluster {
         recorded_defaults: ClusterDefaults,
     ) -> Result<Self, InvalidSpec> {
         let status = cluster.status.as_ref();
-        let (mut spec, deprecation) = fold(&cluster.spec, status.and_then(|s| s.retired_image()));
+        let mut spec = cluster.spec.clone();
+        let retired_image = status.and_then(|it| it.operator.retired_image.as_ref());
+        let removed_fields = removed::find(&spec, retired_image);
+        removed::keep_scoring(&mut spec);
         let namespace = cluster.namespace().unwrap_or_default();
         let applied_defaults =
             (recorded_defaults.clone()).apply(&mut spec, &namespace, &cluster.name_any())?;
@@ -110,7 +113,7 @@ impl DesiredCluster {
             0..=1000,
         )?;
         let uid = cluster.uid().unwrap_or_default();
-        let levers = Levers::parse(cluster.annotations(), &uid);
+        let levers = Levers::parse(cluster.annotations());
         let veto = cluster.annotations().get(FAIL_SLOW_VETO_ANNOTATION);
         let auth = spec.auth.as_ref();
         let users = auth.map(|auth| auth.validate(&cluster.name_any()));
@@ -169,10 +172,10 @@ impl DesiredCluster {
             tls: spec.tls.parse(levers.rotate_ca)?,
             quotas: parse_quotas(&spec.quotas),
             restart: levers.restart,
-            take_over: levers.take_over,
             warnings: levers.warnings,
-            deprecation,
+            removed_fields,
             is_taken_over: false,
+            inherited_access: None,
             steering: None,
             limit_ranges: Vec::new(),
             default_pull_secrets: Vec::new(),
@@ -282,6 +285,15 @@ mod tests {
     fn an_empty_spec_is_three_members_with_default_scoring() {
         let goal = DesiredCluster::example(json!({})).unwrap().goal;
         assert_eq!((goal.replicas, goal.scoring), (3, Scoring::default()));
+    }
+
+    #[test]
+    fn a_long_unresponsive_after_needs_no_node_lost_after() {
+        for (unresponsive, hours) in [("5m", 1), ("2h", 2)] {
+            let spec = json!({"healing": {"unresponsiveAfter": unresponsive}});
+            let goal = DesiredCluster::example(spec).unwrap().goal;
+            assert_eq!(goal.node_lost_after.as_secs(), hours * 3600);
+        }
     }
 
     #[test]

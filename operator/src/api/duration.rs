@@ -64,6 +64,7 @@ impl fmt::Debug for DurationText {
     }
 }
 
+/// `humantime` would refuse values that the CRD admits, such as `0.333h`.
 fn parse(text: &str) -> Option<Duration> {
     let mut rest = text;
     let mut total = Duration::ZERO;
@@ -121,6 +122,7 @@ mod tests {
             ("2h1ms", 7_200_001),
             ("1.5h", 5_400_000),
             ("0.1s", 100),
+            ("0.333h", 1_198_800),
             ("1d12h", 129_600_000),
         ] {
             let parsed = DurationText::from(text).parse().expect("valid");

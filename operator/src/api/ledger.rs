@@ -30,7 +30,7 @@ pub(crate) struct LedgerSpec {
     pub(crate) retention: Option<DurationText>,
     /// What happens when MongoDB's volume is nearly full. Stop pauses the export until there is
     /// room again. DropOldest deletes the oldest verdicts and intervals of this cluster. Default:
-    /// Stop. Needs version 0.3 or later. A change restarts the pods one at a time.
+    /// Stop. A change restarts the pods one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) when_full: Option<WhenFull>,
 }
@@ -52,8 +52,7 @@ pub(crate) enum WhenFull {
     validation = Rule::new("!has(self.caSecretRef) || has(self.uriSecretRef)")
         .message("spec.ledger.mongodb.caSecretRef requires uriSecretRef"),
     validation = Rule::new("!has(self.requireTLS) || self.requireTLS || (has(self.uriSecretRef) && !has(self.caSecretRef))")
-        .message("spec.ledger.mongodb.requireTLS can only be false with uriSecretRef and without caSecretRef"),
-    validation = DurationText::rule("spec.ledger.mongodb.retention", "1h", "87600h")
+        .message("spec.ledger.mongodb.requireTLS can only be false with uriSecretRef and without caSecretRef")
 )]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MongodbSpec {
@@ -78,9 +77,9 @@ pub(crate) struct MongodbSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub(crate) require_tls: Option<bool>,
-    /// Deprecated: use spec.ledger.retention, which takes precedence.
+    /// Removed: use spec.ledger.retention. A value blocks changes of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) retention: Option<DurationText>,
+    pub(super) retention: Option<String>,
 }
 
 /// A MongoDB that the operator runs.
@@ -115,7 +114,7 @@ pub(crate) struct MongodbStorage {
     #[serde(default = "default_volume_size")]
     pub(crate) size: Size,
     /// If set, the operator expands the volume up to this size before it is full. Its storage class
-    /// must allow expansion. Needs version 0.3 or later.
+    /// must allow expansion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_size: Option<Size>,
     /// Storage class of the volume. Default: the default storage class of the Kubernetes cluster. A

@@ -1,15 +1,11 @@
 //! The annotations with which users ask for a replacement, a restart, a leadership transfer, new
-//! CAs, a recovery, a restore or a takeover.
+//! CAs, a recovery or a restore.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{ClusterId, MemberId, RecoverRequest, TransferRequest, restore};
 use raftery_status::names::annotations::{RECOVER, REPLACE, RESTART, RESTORE, ROTATE_CA, TRANSFER};
-
-/// Starts the takeover of a cluster of e2a9e84. Its value is the UID of the RaftCluster, so that a
-/// copied manifest does not stop another cluster.
-pub(crate) const TAKE_OVER_ANNOTATION: &str = "raftery.dev/take-over";
 
 /// The requests in the annotations of a RaftCluster. The API server does not validate annotations,
 /// and a typing error must not stop healing. So malformed values only cause warnings.
@@ -21,13 +17,11 @@ pub(super) struct Levers {
     pub(super) recover: Option<RecoverRequest>,
     pub(super) restore: Option<restore::Request>,
     pub(super) abandon_restore: Option<ClusterId>,
-    pub(super) take_over: bool,
     pub(super) warnings: Vec<String>,
 }
 
 impl Levers {
-    /// `uid` is the UID of the RaftCluster.
-    pub(super) fn parse(annotations: &BTreeMap<String, String>, uid: &str) -> Self {
+    pub(super) fn parse(annotations: &BTreeMap<String, String>) -> Self {
         let mut reader = Reader {
             annotations,
             warnings: Vec::new(),
@@ -58,13 +52,6 @@ impl Levers {
                 "a cluster ID",
                 |text| text.parse().ok(),
             ),
-            take_over: reader
-                .read(
-                    TAKE_OVER_ANNOTATION,
-                    &format!("the UID of this RaftCluster, {uid}"),
-                    |text| (text == uid).then_some(()),
-                )
-                .is_some(),
             warnings: reader.warnings,
         }
     }
@@ -118,7 +105,7 @@ mod tests {
             ("a@0", None),
         ] {
             let annotations = [("raftery.dev/recover".to_owned(), text.to_owned())].into();
-            let levers = Levers::parse(&annotations, "");
+            let levers = Levers::parse(&annotations);
             let found = levers.recover.map(|it| (it.member.0, it.lineage.0));
             assert_eq!(found, expected, "{text}");
             assert_eq!(levers.warnings.is_empty(), expected.is_some(), "{text}");

@@ -1,8 +1,7 @@
 //! `status.operator`: the operator's private notes.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::{Notes, backup_stop, mongodb, takeover};
-use schemars::{Schema, SchemaGenerator, json_schema};
+use raftery_plan::{Notes, backup_stop, mongodb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -41,18 +40,18 @@ pub(crate) struct OperatorNotes {
     /// The defaults of the installation when the cluster was created, whether they apply or not.
     #[serde(default, skip_serializing_if = "ClusterDefaults::is_empty")]
     pub(crate) defaults: ClusterDefaults,
-    /// The image that the cluster ran under release e2a9e84. Other clusters have none.
+    /// The image that the cluster ran under the build e2a9e84, if an earlier operator took it over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retired_image: Option<String>,
-    /// The warning about deprecated fields. An event is published when it changes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) deprecation: Option<String>,
+    /// The members that responded last were too old for this operator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_old_members: bool,
     /// The users that may exist in the cluster or have a Secret. The operator cannot list Secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) users: Vec<String>,
-    /// Set for a cluster that comes from the release e2a9e84.
+    /// `Done` for a cluster that comes from the build e2a9e84.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) takeover: Option<takeover::Phase>,
+    pub(crate) takeover: Option<String>,
     /// Set until a new cluster with `spec.backup` and without `spec.bootstrap` serves clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restores_own_backup: bool,
@@ -96,9 +95,5 @@ impl OperatorNotes {
 
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
     }
 }

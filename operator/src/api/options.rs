@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use kube::KubeSchema;
-use kube::core::Rule;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::AutoCompaction;
@@ -26,9 +25,12 @@ pub(crate) const COMPACTION_CHOICE: &str = "with both spec.quotas and spec.optio
 /// Options of the nodes.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
-    validation = timer_rules("spec.options").ratio,
-    validation = timer_rules("spec.options").heartbeat_min,
-    validation = timer_rules("spec.options").election_max,
+    validation = Rule::new(format!("{} >= 5 * {}", election_millis(), heartbeat_millis()))
+        .message("spec.options.electionTimeout must be at least 5 times spec.options.heartbeatInterval"),
+    validation = Rule::new(format!("{} >= 10", heartbeat_millis()))
+        .message("spec.options.heartbeatInterval must be at least 10ms"),
+    validation = Rule::new(format!("{} <= 50000", election_millis()))
+        .message("spec.options.electionTimeout must be at most 50s"),
     validation = DurationText::rule("spec.options.watchProgressNotifyInterval", "100ms", "24h"),
     validation = DurationText::rule("spec.options.corruptCheckTime", "1s", "30d"),
     validation = DurationText::rule("spec.options.grpcKeepaliveMinTime", "0s", "24h"),
@@ -52,13 +54,13 @@ pub(crate) struct OptionsSpec {
     #[schemars(extend("enum" = ["error", "warn", "info", "debug"]))]
     pub(crate) log_level: Option<String>,
     /// How much history automatic compaction keeps: a duration such as 1h, a number of revisions
-    /// such as 1000, or Off. Default: from version 0.3 on, the leader compacts the older half of
-    /// the history when the quota is nearly reached; earlier versions never compact.
+    /// such as 1000, or Off. Default: the leader compacts the older half of the history when the
+    /// quota is nearly reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction: Option<AutoCompaction>,
     /// Whether the leader also compacts when the quota or the memory limit is nearly reached, even
     /// history that autoCompaction would keep. It must be set if the spec has both autoCompaction
-    /// and quotas. Default: true without autoCompaction, and otherwise false. Members older than 0.11 ignore it.
+    /// and quotas. Default: true without autoCompaction, and otherwise false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction_at_quota: Option<bool>,
     /// Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.
@@ -72,7 +74,7 @@ pub(crate) struct OptionsSpec {
     #[schemars(range(min = 1, max = 1_000_000))]
     pub(crate) max_txn_ops: Option<i32>,
     /// Maximum number of keys that a transaction may compare or read while other writes wait.
-    /// Default: 20000. Needs version 0.2 or later.
+    /// Default: 20000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub(crate) max_txn_keys: Option<i32>,
@@ -94,7 +96,7 @@ pub(crate) struct OptionsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_keepalive_interval: Option<DurationText>,
     /// Memory for all requests, responses, watchers and connections of clients, at least 16Mi.
-    /// Default: a part of the memory limit, or 3.4Gi without one. Needs version 0.2 or later.
+    /// Default: a part of the memory limit, or 3.4Gi without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pool_memory_bytes: Option<Size<{ 16 * MIB }>>,
     /// Size of the files of the log and the store, 1Mi to 1Gi, and at most 1/32 of storage.size. It
@@ -109,11 +111,11 @@ pub(crate) struct OptionsSpec {
     /// How a slow member moves its clients to other members. goaway asks them to reconnect, which
     /// moves clients of the Service. hold also delays new connections, which moves clients that
     /// list all members, but blocks those that know no other member. off does neither. Default:
-    /// goaway. Needs version 0.10 or later.
+    /// goaway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shed_clients: Option<ShedClients>,
     /// Whether a leader that has a slow network or is starved of CPU transfers leadership to a
-    /// better voter. Default: true. Needs version 0.10 or later.
+    /// better voter. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader_placement: Option<bool>,
     /// Trial period after an upgrade: a duration such as 7d, or never. The members can be rolled
@@ -163,33 +165,12 @@ impl OptionsSpec {
     }
 }
 
-/// The validation rules for `heartbeatInterval` and `electionTimeout`.
-pub(super) struct TimerRules {
-    pub(super) ratio: Rule,
-    pub(super) heartbeat_min: Rule,
-    pub(super) election_max: Rule,
+fn heartbeat_millis() -> String {
+    cel_millis("heartbeatInterval", HEARTBEAT_INTERVAL_DEFAULT)
 }
 
-/// `path` is that of the object that has both fields.
-pub(super) fn timer_rules(path: &str) -> TimerRules {
-    let heartbeat = cel_millis("heartbeatInterval", HEARTBEAT_INTERVAL_DEFAULT);
-    let election = cel_millis("electionTimeout", ELECTION_TIMEOUT_DEFAULT);
-    let rule =
-        |rule: String, message: &str| Rule::new(rule).message(format!("{path}.{message}").as_str());
-    TimerRules {
-        ratio: rule(
-            format!("{election} >= 5 * {heartbeat}"),
-            &format!("electionTimeout must be at least 5 times {path}.heartbeatInterval"),
-        ),
-        heartbeat_min: rule(
-            format!("{heartbeat} >= 10"),
-            "heartbeatInterval must be at least 10ms",
-        ),
-        election_max: rule(
-            format!("{election} <= 50000"),
-            "electionTimeout must be at most 50s",
-        ),
-    }
+fn election_millis() -> String {
+    cel_millis("electionTimeout", ELECTION_TIMEOUT_DEFAULT)
 }
 
 /// Returns a CEL expression for the milliseconds of an optional field.

@@ -37,7 +37,7 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
             "a name of lower-case letters, digits, '-' and '.' that begins and ends with a letter \
              or digit"
         }
-        VERSION => "a version with three numbers, such as 0.3.0 or v0.3.0",
+        VERSION => "a version with three numbers, such as 0.13.0 or v0.13.0",
         IMAGE => "the name of an image, without spaces",
         HOST => "a DNS name or an IP address, without a scheme, a port or a final dot",
         CLIENT_URL => {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::defaults::ClusterDefaults;
 use super::notes::OperatorNotes;
 use super::quotas::QuotasStatus;
+use super::removed::opaque_schema;
 
 /// Observed state of the cluster, and what the operator does next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -52,7 +53,7 @@ pub(crate) struct RaftClusterStatus {
         deserialize_with = "lenient::fields",
         skip_serializing_if = "ClusterDefaults::is_empty"
     )]
-    #[schemars(schema_with = "OperatorNotes::schema")]
+    #[schemars(schema_with = "opaque_schema")]
     pub(crate) defaults: ClusterDefaults,
     /// Only while a rollout counts against the chart's maxConcurrentRollouts, or waits because of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,8 +108,7 @@ pub(crate) struct RaftClusterStatus {
     /// The rules of spec.quotas that are full or nearly full. Absent while no rule is in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quotas: Option<QuotasStatus>,
-    /// The database size, the quota and the free disk space. Absent if the members are older than
-    /// 0.3.0.
+    /// The database size, the quota and the free disk space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) storage: Option<StorageStatus>,
     /// Active alarms. The condition Writable tells whether they refuse writes.
@@ -136,7 +136,7 @@ pub(crate) struct RaftClusterStatus {
         deserialize_with = "lenient::fields",
         skip_serializing_if = "OperatorNotes::is_empty"
     )]
-    #[schemars(schema_with = "OperatorNotes::schema")]
+    #[schemars(schema_with = "opaque_schema")]
     pub(crate) operator: OperatorNotes,
     /// Conditions: Ready, Writable, Reconciling, Stalled, QuorumHealthy, StorageFits,
     /// MembersSpread, CertificatesReady, PeersIdentified, ClientsAuthenticated and
@@ -167,13 +167,6 @@ impl RaftClusterStatus {
         self.founded = std::mem::take(&mut notes.founded);
         self.cluster_id = notes.cluster_id.take().map(|id| id.to_string());
         self.operator.planner = notes;
-    }
-
-    /// Returns the image that the cluster ran under release e2a9e84. Only that release writes an
-    /// image without a version.
-    pub(crate) fn retired_image(&self) -> Option<&str> {
-        let written = self.image.as_deref().filter(|_| self.version.is_none());
-        self.operator.retired_image.as_deref().or(written)
     }
 
     /// Returns whether the cluster may have no data yet, or has begun to restore its own backup. A

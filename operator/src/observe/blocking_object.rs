@@ -11,13 +11,12 @@ use raftery_plan::Blocker;
 
 use crate::api::DesiredCluster;
 use crate::kubernetes::Object;
-use crate::resources::{old_selector_labels, owner_reference, selector_labels};
+use crate::resources::{owner_reference, selector_labels};
 
 /// What identifies the objects of one component of a RaftCluster.
 pub(crate) struct Owner {
     pub(super) reference: OwnerReference,
     labels: BTreeMap<String, String>,
-    old_labels: BTreeMap<String, String>,
 }
 
 /// An existing Kubernetes object with a name that the RaftCluster needs, which the operator must
@@ -47,7 +46,6 @@ impl Owner {
         Self {
             reference: owner_reference(desired),
             labels: selector_labels(desired.name(), component),
-            old_labels: old_selector_labels(desired.name(), component),
         }
     }
 
@@ -101,15 +99,9 @@ impl Owner {
     pub(crate) fn owns<K: Object>(&self, object: &K) -> bool {
         self.check(Some(object)).is_none()
     }
-
-    /// Like `owns`, but also accepts the labels of the release e2a9e84.
-    pub(super) fn owns_old<K: Object>(&self, object: &K) -> bool {
-        self.owns(object)
-            || (object.owner_references().is_empty() && has_labels(object, &self.old_labels))
-    }
 }
 
-fn has_labels<K: Object>(object: &K, labels: &BTreeMap<String, String>) -> bool {
+pub(super) fn has_labels<K: Object>(object: &K, labels: &BTreeMap<String, String>) -> bool {
     let mut labels = labels.iter();
     labels.all(|(key, value)| object.labels().get(key) == Some(value))
 }
@@ -185,7 +177,6 @@ mod tests {
         let owner = Owner {
             reference: serde_json::from_value(owner("demo", "new")).unwrap(),
             labels: labels("demo"),
-            old_labels: BTreeMap::new(),
         };
         owner.check(Some(&secret)).map(|object| object.problem)
     }

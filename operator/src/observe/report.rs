@@ -5,12 +5,12 @@ use std::time::Duration;
 use raftery_behaviour::Scoring;
 use raftery_plan::{
     Alarm, AuthReport, ClusterId, Comparison, Disk, Identity, Import, Incarnation, LedgerExport,
-    Lineage, Member, MemberId, MemoryPressure, Moved, NodeReport, Role, Shedding, Space,
+    Lineage, Member, MemberId, MemoryPressure, NodeReport, Role, Shedding, Space,
 };
 use raftery_proto::admin;
 
-/// The cluster version that has imports, raised revisions and ended lineages.
-const IMPORT_VERSION: u32 = 3;
+/// The highest cluster version of 0.11.0, the oldest release that this operator supports.
+const OLDEST_VERSION_MAX: u32 = 10;
 /// The cluster version that has users, and limits the certificate of the monitoring.
 const USERS_VERSION: u32 = 4;
 /// The status repeats the proof of a quarantine several times, so a longer one is cut.
@@ -18,15 +18,15 @@ const PROOF_BYTES_MAX: usize = 256;
 /// The same for the reason of a withheld vote, which ends with a command.
 const REASON_BYTES_MAX: usize = 1024;
 
+/// Returns whether a member is too old. Its cluster version says nothing, because a trial may hold it low.
+pub(super) fn is_too_old(answer: &admin::StatusResponse) -> bool {
+    !answer.blank && answer.cluster_version_max < OLDEST_VERSION_MAX
+}
+
 /// Converts a node's answer. Returns `None` for an invalid answer, which counts as no answer.
 ///
 /// Settings that the node does not report count as `wanted`: an older node can never accept them.
-/// `peer_url` is the present address of the node.
-pub(super) fn from_wire(
-    answer: admin::StatusResponse,
-    wanted: Scoring,
-    peer_url: &str,
-) -> Option<NodeReport> {
+pub(super) fn from_wire(answer: admin::StatusResponse, wanted: Scoring) -> Option<NodeReport> {
     let incarnation = Incarnation::from_wire(answer.incarnation)?;
     if answer.blank {
         return Some(NodeReport {
@@ -40,17 +40,15 @@ pub(super) fn from_wire(
         admin::Role::Learner => Role::Learner,
         admin::Role::Follower | admin::Role::Unspecified => Role::Follower,
     };
-    let (moved, alarms, space) = (moved(&answer, peer_url), alarms(&answer), space(&answer));
+    let (alarms, space) = (alarms(&answer), space(&answer));
     let ledger = answer.ledger.unwrap_or_default();
     let auth = (answer.auth).filter(|_| answer.cluster_version >= USERS_VERSION);
     let identity = Identity {
         last_entry: (answer.last_term, answer.last_index),
-        moved,
+        moved_from: Some(answer.moved_from).filter(|from| !from.is_empty()),
         alarms,
         space,
-        comparison: answer
-            .comparison
-            .map_or(Comparison::Unsupported, comparison),
+        comparison: answer.comparison.map_or(Comparison::NotAsked, comparison),
         shedding: answer.shedding.map(shedding),
         cluster_id: ClusterId::from_wire(answer.cluster_id)?,
         lineage: Lineage::from_wire(answer.lineage)?,
@@ -61,7 +59,6 @@ pub(super) fn from_wire(
             done_bytes: import.done_bytes,
             total_bytes: import.total_bytes,
         }),
-        can_import_and_recover: answer.cluster_version_max >= IMPORT_VERSION,
         auth: auth.map(|auth| AuthReport {
             is_enabled: auth.enabled,
             digest: auth.declared_digest,
@@ -128,21 +125,6 @@ fn shedding(waits: admin::Shedding) -> Shedding {
     }
 }
 
-fn moved(answer: &admin::StatusResponse, peer_url: &str) -> Option<Moved> {
-    let is_held = !answer.moved_from.is_empty();
-    let from = if is_held {
-        &answer.moved_from
-    } else {
-        let mut members = answer.members.iter();
-        let own = members.find(|member| member.id == answer.member_id)?;
-        own.peer_urls.first().filter(|url| *url != peer_url)?
-    };
-    Some(Moved {
-        from: from.clone(),
-        is_held,
-    })
-}
-
 fn alarms(answer: &admin::StatusResponse) -> Vec<Alarm> {
     let convert = |alarm: &admin::Alarm| {
         let member = MemberId::from_wire(alarm.member_id);
@@ -155,7 +137,6 @@ fn alarms(answer: &admin::StatusResponse) -> Vec<Alarm> {
     answer.alarms.iter().filter_map(convert).collect()
 }
 
-/// The operator gives each node a quota, so only an older node reports none.
 fn space(answer: &admin::StatusResponse) -> Option<Space> {
     (answer.quota_bytes > 0).then(|| Space {
         data_bytes: answer.db_bytes,
@@ -222,7 +203,7 @@ mod tests {
             blank: true,
             ..Default::default()
         };
-        let report = from_wire(answer, Scoring::default(), "").expect("valid");
+        let report = from_wire(answer, Scoring::default()).expect("valid");
         assert_eq!(
             report,
             NodeReport {
@@ -247,33 +228,27 @@ mod tests {
             ..Default::default()
         };
         answer.cluster_config.get_or_insert_default().window_ms = Some(500);
-        let scoring = from_wire(answer, wanted, "")
-            .unwrap()
-            .identity
-            .unwrap()
-            .scoring;
+        let scoring = from_wire(answer, wanted).unwrap().identity.unwrap().scoring;
         assert_eq!((scoring.window_ms, scoring.slow_ratio), (500, 77));
     }
 
     #[test]
-    fn a_move_is_noticed_even_if_the_node_is_too_old() {
-        for (listed, reported, expected) in [
-            ("here", "", None),
-            ("there", "", Some(false)),
-            ("there", "there", Some(true)),
+    fn a_member_is_judged_by_its_highest_cluster_version() {
+        for (blank, cluster_version, cluster_version_max, expected) in [
+            (false, 7, 7, true),
+            (false, 7, 9, true),
+            (false, 0, 0, true),
+            (false, 1, 10, false),
+            (false, 7, 11, false),
+            (true, 0, 0, false),
         ] {
-            let own = admin::Member {
-                id: 1,
-                peer_urls: vec![listed.to_owned()],
-                ..Default::default()
-            };
             let answer = admin::StatusResponse {
-                member_id: 1,
-                members: vec![own],
-                moved_from: reported.to_owned(),
+                blank,
+                cluster_version,
+                cluster_version_max,
                 ..Default::default()
             };
-            assert_eq!(moved(&answer, "here").map(|moved| moved.is_held), expected);
+            assert_eq!(is_too_old(&answer), expected, "{answer:?}");
         }
     }
 
@@ -283,9 +258,9 @@ mod tests {
             incarnation: 7,
             ..Default::default()
         };
-        assert_eq!(from_wire(answer, Scoring::default(), ""), None);
+        assert_eq!(from_wire(answer, Scoring::default()), None);
         assert_eq!(
-            from_wire(admin::StatusResponse::default(), Scoring::default(), ""),
+            from_wire(admin::StatusResponse::default(), Scoring::default()),
             None
         );
     }

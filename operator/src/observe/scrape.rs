@@ -56,8 +56,7 @@ async fn find_tls(
         }
         Some(ClientSecret::NameTaken(why)) => why.clone(),
         Some(ClientSecret::Managed(_)) => format!(
-            "Secret {issued_name} does not exist yet. The operator writes it once all members run \
-             version 0.6.0 or later, and one of them leads"
+            "Secret {issued_name} does not exist yet. The operator writes it once the cluster has a leader"
         ),
         Some(ClientSecret::Unwanted) | None => "with spec.tls.clientCASecretRef, set \
             spec.monitoring.clientSecretRef to a certificate of that CA with the common name \

@@ -25,8 +25,8 @@ use super::{events, machine, report};
 use crate::api::{ClientAccess, DesiredCluster, PodSettings};
 use crate::error::Error;
 use crate::kubernetes::{Cache, Objects};
+use crate::resources::fence_of;
 use crate::resources::restore::attempt_of;
-use crate::resources::{fence_of, peer_url};
 
 /// The state of a cluster.
 #[derive(Default)]
@@ -41,7 +41,7 @@ pub(crate) struct Snapshot {
     pub(crate) credentials: Arc<Credentials>,
     /// What the nodes report about their ports, by ordinal.
     pub(crate) tls: BTreeMap<u32, TlsStatus>,
-    /// The reports of the nodes that support quotas by prefix, by ordinal.
+    /// What the members report about quotas by prefix, by ordinal.
     pub(crate) quotas: BTreeMap<u32, quotas::Report>,
     /// The cluster version that each member reports, by ordinal.
     pub(crate) versions: BTreeMap<u32, Versions>,
@@ -126,7 +126,7 @@ impl Snapshot {
 
     pub(crate) fn plan(&self, desired: &DesiredCluster, notes: Notes, now: Timestamp) -> Plan {
         let (observed, admission) = (&self.observed, &self.admission);
-        raftery_plan::plan_with_admission(&desired.goal, observed, admission, notes, now)
+        raftery_plan::plan(&desired.goal, observed, admission, notes, now)
     }
 
     pub(crate) fn view<'a>(
@@ -299,11 +299,11 @@ impl Snapshot {
                     ..answer.versions.take().unwrap_or_default()
                 });
                 details.quotas = answer.prefix_quotas.take().map(super::quotas::from_wire);
-                seen.can_reset = answer.can_reset;
+                seen.has_reported = true;
+                seen.is_too_old = report::is_too_old(&answer);
                 seen.certificate_expires = details.tls.as_ref().and_then(server_certificate_expiry);
                 pod.ready = is_ready(pod.ready, seen.certificate_expires, Timestamp::now());
-                seen.node =
-                    report::from_wire(answer, desired.goal.scoring, &peer_url(desired, ordinal));
+                seen.node = report::from_wire(answer, desired.goal.scoring);
             }
             Err(why) => seen.refuses_operator = why == NoStatus::Refused,
         }

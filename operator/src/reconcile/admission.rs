@@ -3,11 +3,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec, Secret};
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use raftery_plan::mongodb::{self, growth};
-use raftery_plan::{Plan, Step, plan_with_admission};
+use raftery_plan::{Plan, Step};
 use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::pass::Pass;
@@ -15,14 +15,12 @@ use crate::api::{DesiredCluster, PodSettings};
 use crate::backup::BackupPlan;
 use crate::events;
 use crate::kubernetes::Objects;
-use crate::observe::{
-    ObservedMongodb, OldCluster, Probe, Snapshot, placement_of, successor, template_of,
-};
+use crate::observe::{ObservedMongodb, Probe, Snapshot, placement_of, successor, template_of};
 use crate::resources::{
     backup_deployment, has_same_hash, is_mongodb_tls_current, is_mongodb_tls_usable,
     is_rendered_alike, mongodb_statefulset, statefulset, write_set_account,
 };
-use crate::status::{BackupInputs, Problem};
+use crate::status::BackupInputs;
 use crate::template::Template;
 
 /// This long before MongoDB's certificates expire, their renewal is a repair that nothing holds up.
@@ -93,7 +91,7 @@ impl Pass<'_> {
                 (set.template, set.is_settled) = (template.hash.clone(), true);
             }
             let (admission, notes) = (&snapshot.admission, plan.notes.clone());
-            let next = plan_with_admission(&desired.goal, &later, admission, notes, now);
+            let next = raftery_plan::plan(&desired.goal, &later, admission, notes, now);
             stopped_by(&next, snapshot)
         } else {
             stopped_by(&plan, snapshot)
@@ -208,37 +206,6 @@ impl Pass<'_> {
             }
         }
         self.why_keep(desired, &next.spec.template, pod).await
-    }
-
-    /// Returns why the pods of the release e2a9e84 must keep running. They all stop at once.
-    pub(super) async fn check_takeover(
-        &mut self,
-        desired: &DesiredCluster,
-        old: &OldCluster,
-        template: &Template,
-    ) -> Option<Problem> {
-        let mut plan = mongodb::Plan::default();
-        plan.image.images.server = old.mongodb_image.clone().unwrap_or_default();
-        for pod in &old.working {
-            let name = pod.name_any();
-            let next = if desired.goal.ordinal_of(&name).is_some() {
-                statefulset(desired, template, 0, None).spec.template
-            } else if let Some(managed) = desired.spec.ledger.managed() {
-                let set = mongodb_statefulset(desired, managed, &plan, &Secret::default(), None);
-                set.spec.template
-            } else {
-                continue;
-            };
-            if let Some(cause) = self.why_not_returning(desired, &next, pod).await {
-                let edit = desired.goal.edit_command();
-                let skip = desired.goal.advise_skipping_admission();
-                return Some(Problem {
-                    advice: format!("Remove the cause, or change the spec with {edit}. {skip}"),
-                    ..self.invalid_spec(format!("pod {name} would not return, because {cause}"))
-                });
-            }
-        }
-        None
     }
 
     /// Operators before 0.12.0 give the backup and MongoDB the settings of the spec at once. An upgrade

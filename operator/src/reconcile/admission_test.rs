@@ -106,21 +106,6 @@ async fn only_a_verdict_of_admission_holds_a_rollout() {
     }
 }
 
-#[test]
-fn a_plan_without_a_dry_run_keeps_barred_pods() {
-    for is_barred in [false, true] {
-        let mut model = Model::founded(3);
-        model.set_template("v2");
-        let mut observed = model.observe();
-        for seen in observed.ordinals.values_mut() {
-            seen.is_barred = is_barred;
-        }
-        let plan = raftery_plan::plan(&model.spec, &observed, model.notes.clone(), model.now);
-        let begins = plan.workload.as_ref().unwrap().template == "v2";
-        assert_eq!(begins, !is_barred, "{plan}");
-    }
-}
-
 #[tokio::test]
 async fn a_full_quota_holds_only_what_would_not_fit() {
     for (requested, hard, pods, begins) in [

@@ -1,14 +1,13 @@
 //! Observes and plans the backup of a cluster. A failure here never ends the reconciliation.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::ClusterId;
 use raftery_plan::backup_stop::{Backup, Outcome, Stop};
 use raftery_plan::certificates::Holder;
 use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::memory::{is_due, record};
 use super::pass::Pass;
-use crate::api::{BackupJob, BackupStatus, BackupTask, DesiredCluster, ImportPhase, Release};
+use crate::api::{BackupJob, BackupStatus, DesiredCluster, ImportPhase, Release};
 use crate::backup::{self, Members, Stage};
 use crate::observe::{ObservedBackup, Snapshot};
 use crate::status::{BackupInputs, backup_status, may_be_reconnecting};
@@ -55,7 +54,7 @@ impl Pass<'_> {
         );
         let view = snapshot.view(desired, &notes);
         let mut status = backup_status(desired, seen.as_ref(), self.status.backup.as_ref());
-        let backup = summarize(desired, seen.as_ref(), status.as_ref(), notes.cluster_id);
+        let backup = summarize(desired, seen.as_ref(), status.as_ref());
         let stop = Stop::next(self.status.operator.backup_stop, &view, backup)
             .filter(|_| stage == Stage::Serving && desired.goal.has_backup);
         if let Some(status) = &mut status {
@@ -92,18 +91,16 @@ fn summarize(
     desired: &DesiredCluster,
     seen: Option<&ObservedBackup>,
     status: Option<&BackupStatus>,
-    cluster: Option<ClusterId>,
 ) -> Backup {
     let mut backup = Backup {
         revision: status.and_then(|it| it.revision),
         ..Backup::default()
     };
     if let Some(Ok(job)) = BackupJob::run(&desired.spec)
-        && let BackupTask::Run { interval, .. } = job.task
         && let Some(report) = seen.and_then(|seen| seen.report_on(&job.url))
     {
-        backup.is_current = report.is_current(cluster, interval);
-        backup.can_flush = report.current.is_some();
+        backup.is_current = report.is_current();
+        backup.can_flush = true;
     }
     backup
 }

@@ -90,13 +90,7 @@ async fn run(world: &mut World, model: &Model, report: Option<Value>) -> Option<
         it.backup = pass.plan_backup(&it.desired, &it.snapshot, seen, &release, inputs);
         Box::pin(pass.check_backup(&it.desired, &it.snapshot, &mut it.backup)).await;
         unfit = pass
-            .observe_restore(
-                &it.desired,
-                &it.snapshot,
-                &it.backup,
-                &release,
-                &it.template,
-            )
+            .observe_restore(&it.desired, &it.snapshot, &it.backup, &it.template)
             .unfit;
         Box::pin(pass.execute(&it)).await.unwrap();
         pass.publish_events().await;
@@ -121,10 +115,10 @@ fn variable(world: &World, name: &str) -> Value {
     (all.iter().find(|it| it["name"] == name)).map_or(Value::Null, |it| it["value"].clone())
 }
 
-/// The report of a pod of 0.10.0 or later.
+/// The report of a pod that has stored this revision.
 fn stored(revision: i64, errors: &[&str]) -> Value {
     let mut report = following(1, errors);
-    (report["revision"], report["current"]) = (json!(revision), json!(errors.is_empty()));
+    report["revision"] = json!(revision);
     report
 }
 
@@ -146,6 +140,7 @@ fn assert_condition(world: &World, reason: &str, words: &str) {
 fn following(lag: u32, errors: &[&str]) -> Value {
     json!({
         "phase": "Following", "history": "0001-a", "revision": 7, "lagSeconds": lag, "errors": errors,
+        "current": errors.is_empty() && lag <= 80,
         "recoverableFrom": "2027-01-05T09:00:00.5Z", "recoverableUntil": "2027-01-05T10:00:00.5Z",
     })
 }
@@ -510,7 +505,7 @@ async fn a_backup_comes_and_goes_without_touching_the_members() {
 async fn the_condition_follows_the_pod_and_the_figures_outlast_it() {
     let mut world = World::with_demo(&json!({"backup": {"url": URL}})).await;
     let model = Model::founded(3);
-    let mut of_predecessor = following(1, &[]);
+    let mut of_predecessor = following(81, &[]);
     of_predecessor["history"] = json!("0001-000000000000000b");
     let mut unproven = following(1, &[]);
     unproven["current"] = json!(false);
@@ -687,37 +682,6 @@ async fn missing_rights_and_taken_names_stop_only_the_backup() {
     world.api.patch(DEMO, &json!({"spec": {"backup": null}}));
     run(&mut world, &Model::founded(3), None).await;
     assert_eq!(world.object(&deployment_path()), foreign);
-}
-
-#[tokio::test]
-async fn older_members_get_the_operators_image_or_advice() {
-    let model = Model::founded(3);
-    let adding_backup = async |version| {
-        let mut world = World::with_demo(&json!({"version": version})).await;
-        let patch = json!({"spec": {"backup": {"url": URL}}, "status": {"founded": true}});
-        world.edit(DEMO, patch).await;
-        world
-    };
-    let mut world = adding_backup("0.5.0").await;
-    run(&mut world, &model, None).await;
-    assert_condition(&world, "OldMembers", "spec.version to 0.6.0");
-
-    let mut world = adding_backup("0.6.0").await;
-    run(&mut world, &model, None).await;
-    assert_eq!(container(&world)["image"], "node:1");
-    world.operator.context.images.node_image = "node:2".to_owned();
-    run(&mut world, &model, Some(following(1, &[]))).await;
-    assert_eq!(
-        container(&world)["image"],
-        "node:1",
-        "an upgrade restarts no pod that works"
-    );
-
-    let restore = json!({"version": "0.6.0", "bootstrap": {"backup": {"url": URL}}});
-    for spec in [restore, json!({"version": "0.6.0", "backup": {"url": URL}})] {
-        let world = World::with_demo(&spec).await;
-        assert!(world.stalled("demo").1.contains("spec.version to 0.7.0"));
-    }
 }
 
 #[tokio::test]

@@ -6,13 +6,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::certificates::{self, Plan, Settings, Step};
-use raftery_plan::takeover::Phase;
 use serde_json::json;
 use tracing::info;
 
+use super::first_build::{inherit_access, is_migrated};
 use super::memory::{is_due, record};
 use super::pass::Pass;
-use super::takeover::inherit_access;
 use crate::act::Issuer;
 use crate::api::{DesiredCluster, RaftCluster};
 use crate::error::Error;
@@ -92,7 +91,7 @@ impl Pass<'_> {
         let Some(mut desired) = self.cluster.0.as_ref().ok().and_then(with_tls_only) else {
             return Ok(());
         };
-        if self.status.operator.takeover == Some(Phase::Done) {
+        if is_migrated(&self.status.operator) {
             inherit_access(&mut desired);
         }
         let credentials = self.read_credentials(&desired).await?;

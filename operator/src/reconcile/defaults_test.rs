@@ -85,7 +85,7 @@ async fn claims_that_never_had_a_volume_keep_no_defaults() {
 async fn a_manifest_overrides_or_declines_each_default() {
     let own = json!({
         "backup": {"url": "s3://own/x"}, "storage": {"size": "32Gi", "storageClassName": "own"},
-        "pod": {"resources": {}}, "monitoring": {"enabled": false},
+        "resources": {}, "monitoring": {"enabled": false},
         "bootstrap": {"manual": {}}, "ledger": {"mongodb": {"managed": {}}},
     });
     let declined =

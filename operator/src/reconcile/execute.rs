@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, PlanState, Step, Workload};
+use raftery_plan::{ClusterView, Obstacle, PlanState, Step, Workload};
 use raftery_status::names::conditions::{BACKUP_CURRENT, QUOTAS_APPLIED};
 use tracing::{debug, info};
 
@@ -49,6 +49,10 @@ impl Pass<'_> {
             self.memory.upkeep_failure = None;
             self.store_plan(prepared, &view, false).await?;
             let is_taken = set.is_some() && self.certify(prepared).await;
+            // MongoDB does not depend on the members, and its certificates expire, too.
+            if plan.stalled == Some(Obstacle::OldMembers) && !prepared.desired.goal.paused {
+                self.keep_mongodb(prepared).await;
+            }
             self.back_up(prepared).await;
             if self.monitor(prepared).await {
                 self.update_status(self.next_status(prepared, &view))
@@ -114,11 +118,8 @@ impl Pass<'_> {
         self.events.extend(slowness.into_iter().chain(restore));
         let mut warnings = events::of_requests(&prepared.desired, view);
         warnings.extend(events::of_adoption(&prepared.desired, &prepared.snapshot));
-        warnings.extend(events::of_quota_settings(
-            &prepared.desired,
-            &prepared.snapshot,
-            view,
-        ));
+        let overcommitment = prepared.snapshot.quotas_overcommitment(view);
+        warnings.extend(overcommitment.map(|note| ("QuotasOvercommitted", note)));
         warnings.extend(events::of_secrets(
             &prepared.snapshot,
             &prepared.users.passwords,
@@ -130,7 +131,7 @@ impl Pass<'_> {
     }
 
     /// Publishes the warnings that the last reconciliation did not have. Each is a reason and a note.
-    pub(super) fn warn_once(&mut self, warnings: Vec<(&'static str, String)>) {
+    fn warn_once(&mut self, warnings: Vec<(&'static str, String)>) {
         let new = warnings
             .iter()
             .filter(|warning| !self.memory.warnings.contains(warning));
@@ -254,6 +255,10 @@ impl Pass<'_> {
                 .await;
             record(&mut self.memory.upkeep_failure, result);
         }
+        self.keep_mongodb(prepared).await;
+    }
+
+    async fn keep_mongodb(&mut self, prepared: &Prepared) {
         if let Some(seen) = &prepared.mongodb
             && is_due(self.memory.mongodb_failure.as_ref())
         {
@@ -296,8 +301,7 @@ impl Pass<'_> {
         // The same holds for the pod of the backup.
         let awaits_backup = self.memory.backup_failure.is_some()
             || prepared.desired.is_restoring()
-            || (self.status.condition(BACKUP_CURRENT))
-                .is_some_and(|it| it.status != "True" && it.reason != "OldMembers");
+            || (self.status.condition(BACKUP_CURRENT)).is_some_and(|it| it.status != "True");
         let awaits_quotas =
             (self.status.condition(QUOTAS_APPLIED)).is_some_and(|it| it.reason == "Pending");
         let is_done = plan.state == PlanState::Steady && plan.is_rolled_out;

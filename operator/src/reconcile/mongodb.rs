@@ -40,7 +40,7 @@ impl Pass<'_> {
             failure: seen.container_failure(),
         };
         let (name, namespace) = (desired.name(), desired.namespace());
-        let image = image::plan_for(
+        let image = image::plan(
             name,
             namespace,
             &inputs,

@@ -328,7 +328,7 @@ async fn what_leaves_the_spec_leaves_the_objects() {
 #[tokio::test]
 async fn retained_claims_keep_the_version_and_the_image_of_mongodb() {
     let ledger = json!({"mongodb": {"managed": {"image": "mongo:7"}}});
-    let mut world = World::with_demo(&json!({"version": "0.1.77", "ledger": ledger})).await;
+    let mut world = World::with_demo(&json!({"version": "0.11.77", "ledger": ledger})).await;
     world.create_pods();
     world.edit(DEMO, json!({"status": {"founded": true}})).await;
     run_mongodb(&mut world).await;
@@ -339,7 +339,7 @@ async fn retained_claims_keep_the_version_and_the_image_of_mongodb() {
     );
     world.api.collect_garbage();
     world.reconcile("demo").await;
-    for (name, image) in [("demo", "node:0.1.77"), ("demo-mongodb", "mongo:7")] {
+    for (name, image) in [("demo", "node:0.11.77"), ("demo-mongodb", "mongo:7")] {
         let set = world.object(&format!("{APPS}/statefulsets/{name}"));
         assert_eq!(
             set["spec"]["template"]["spec"]["containers"][0]["image"],

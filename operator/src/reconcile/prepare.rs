@@ -10,12 +10,12 @@ use super::admission::explain;
 use super::memory::{DryRun, record};
 use super::pass::Pass;
 use super::target::{
-    has_members, latch, latch_images, proven_settings, running_template, wanted_template,
+    forget_old_templates, has_members, latch, latch_images, proven_settings, running_template,
+    wanted_template,
 };
 use crate::act::apply;
 use crate::api::{
     AfterDisaster, BackupJob, COMPACTION_CHOICE, DesiredCluster, OperatorNotes, RolloutStatus,
-    V0_5, V0_6, V0_7, is_at_least,
 };
 use crate::error::Error;
 use crate::observe::{LiveBytes, ObservedMongodb, Passwords, Snapshot, read_limit_ranges};
@@ -97,7 +97,8 @@ impl Pass<'_> {
         if let Some(object) = snapshot.children.blocking.take() {
             snapshot.observed.blocker = Some(object.into());
         }
-        let checked = (self.check_downgrade(&desired, &snapshot, &wanted, running.as_ref()))
+        forget_old_templates(&mut snapshot, &notes, running.as_ref());
+        let checked = (self.check_release(&desired, &snapshot, &wanted, running.as_ref()))
             .and_then(|()| self.check_retention(&desired, &snapshot));
         let checked = match checked {
             Ok(()) => self.validate(&desired, &snapshot, &wanted).await?,
@@ -108,6 +109,11 @@ impl Pass<'_> {
             (Err(problem), Some(running)) => (running, Some(problem)),
             (Err(problem), None) => return Ok(Err(problem)),
         };
+        if desired.removed_fields.is_some() && desired.proven.is_none() {
+            // The spec lacks the settings of spec.pod, with which the backup and MongoDB run.
+            let pod = template.inputs.pod_template.spec.clone();
+            desired.proven = Some(Box::new((pod, desired.spec.inherited_metadata.clone())));
+        }
         desired.goal.template.clone_from(&template.hash);
         Box::pin(self.observe_placement(&desired, &mut snapshot, &template)).await;
         let platform = &self.context.fleet.platform;
@@ -124,8 +130,7 @@ impl Pass<'_> {
         let proven = notes.release.as_ref().unwrap_or(&release);
         let mut backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
         Box::pin(self.check_backup(&desired, &snapshot, &mut backup)).await;
-        snapshot.observed.restore =
-            self.observe_restore(&desired, &snapshot, &backup, proven, &template);
+        snapshot.observed.restore = self.observe_restore(&desired, &snapshot, &backup, &template);
         desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
         desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
         self.admit_move(&desired, &mut snapshot, now);
@@ -164,13 +169,7 @@ impl Pass<'_> {
         Ok(Ok(Prepared {
             rollout: self.rollout_status(&plan, admission.err()),
             certificates: self.plan_certificates(&desired, &snapshot),
-            users: self.plan_users(
-                &desired,
-                &snapshot,
-                &plan,
-                passwords,
-                &template.inputs.version,
-            ),
+            users: self.plan_users(&desired, &snapshot, &plan, passwords),
             desired,
             snapshot,
             mongodb,
@@ -186,7 +185,7 @@ impl Pass<'_> {
     }
 
     /// Adds the defaults of the namespace and of this installation.
-    pub(super) async fn complete(&mut self, desired: &mut DesiredCluster) {
+    async fn complete(&mut self, desired: &mut DesiredCluster) {
         if self.memory.needs_limit_ranges() {
             self.memory
                 .set_limit_ranges(read_limit_ranges(self.objects).await);
@@ -259,20 +258,34 @@ impl Pass<'_> {
             .ok()
     }
 
-    fn check_downgrade(
+    /// Checks the version and the image of the spec, and that it leaves no setting to an earlier release.
+    fn check_release(
         &self,
         desired: &DesiredCluster,
         snapshot: &Snapshot,
         wanted: &Template,
         running: Option<&Template>,
     ) -> Result<(), Problem> {
-        let Some((running, version)) = running.zip(self.cluster_version(snapshot)) else {
+        if let Some(removed) = &desired.removed_fields {
+            return Err(self.invalid_spec(removed));
+        }
+        let (wanted, running) = (&wanted.inputs, running.map(|it| &it.inputs));
+        let checked = (self.context.images).validate(desired, running.map(|it| &it.version));
+        checked.map_err(|error| self.invalid_spec(error))?;
+        let Some(running) = running else {
             return Ok(());
         };
-        // A version that this operator cannot run at all needs other advice.
-        let checked = (self.context.images.validate(desired))
-            .and_then(|()| wanted.inputs.check_downgrade(&running.inputs, version));
-        checked.map_err(|error| self.invalid_spec(error))
+        if let Some(fields) = &desired.inherited_access
+            && (&wanted.version, &wanted.image) != (&running.version, &running.image)
+        {
+            return Err(self.invalid_spec(format!(
+                "this cluster inherits its access from the build e2a9e84, so its members keep their \
+                 version and image until the spec says who may connect, and how: set {fields}"
+            )));
+        }
+        (self.cluster_version(snapshot))
+            .map_or(Ok(()), |version| wanted.check_downgrade(running, version))
+            .map_err(|error| self.invalid_spec(error))
     }
 
     /// Refuses a new retention that the quotas by prefix would shorten. One that pods already have stays.
@@ -292,30 +305,13 @@ impl Pass<'_> {
     }
 
     /// Checks a template before any pod gets it. One that has a ConfigMap was checked before.
-    pub(super) async fn validate(
+    async fn validate(
         &mut self,
         desired: &DesiredCluster,
         snapshot: &Snapshot,
         template: &Template,
     ) -> Result<Result<(), Problem>, Error> {
-        let checked = self.context.images.validate(desired);
-        if let Err(error) = checked.and_then(|()| template.inputs.check_version()) {
-            return Ok(Err(self.invalid_spec(error)));
-        }
-        let version = &template.inputs.version;
         let is_new = !self.status.founded && !desired.is_taken_over && !has_members(snapshot);
-        for (field, is_set, first @ (major, minor)) in [
-            ("restoring a backup", desired.goal.restores_backup, V0_7),
-            ("spec.bootstrap.manual", desired.goal.awaits_import, V0_5),
-            ("spec.auth", desired.spec.auth.is_some(), V0_6),
-        ] {
-            if is_new && is_set && !is_at_least(version, first) {
-                return Ok(Err(self.invalid_spec(format!(
-                    "{field} is unknown to members of version {version}: set spec.version to \
-                     {major}.{minor}.0 or later"
-                ))));
-            }
-        }
         if is_new
             && desired.spec.backup.is_none()
             && let Some(Err(error)) = BackupJob::restore(&desired.spec)
@@ -346,8 +342,6 @@ impl Pass<'_> {
         let mut failure = None;
         let result = match Box::pin(apply(self.objects.dry_run(), live, wanted)).await {
             Ok(_) => Ok(()),
-            // Before a takeover, the old StatefulSet still has the name and counts for a quota.
-            Err(error) if desired.is_taken_over && live.is_none() && error.is_occupied() => Ok(()),
             Err(Error::Api {
                 code: 400 | 422,
                 message,

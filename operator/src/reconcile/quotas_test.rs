@@ -111,15 +111,14 @@ fn a_new_refusal_by_any_member_shows_a_full_prefix() {
 }
 
 #[tokio::test]
-async fn rules_wait_for_old_members_and_restart_no_pod() {
+async fn rules_wait_for_the_cluster_version_and_restart_no_pod() {
     let mut world = World::running(&json!({})).await;
     let set = world.object(SET)["spec"].clone();
     world.edit(DEMO, json!({"spec": spec()})).await;
     assert_eq!(world.object(SET)["spec"], set);
-    assert!(with_members(&mut world, None).await.contains("OldMembers"));
     with_members(&mut world, Some(Report::default())).await;
     let (_, message) = world.condition("demo", "QuotasApplied");
-    assert!(message.contains("waiting for cluster version"), "{message}");
+    assert!(message.contains("higher cluster version"), "{message}");
 }
 
 #[tokio::test]
@@ -193,15 +192,11 @@ async fn invalid_rules_are_reported_and_hold_up_nothing() {
 }
 
 #[tokio::test]
-async fn compaction_at_the_quota_cannot_stop_old_members() {
-    let mut world = World::running(&json!({"options": {"autoCompactionAtQuota": false}})).await;
+async fn compaction_at_the_quota_reaches_the_members_as_a_variable() {
+    let world = World::running(&json!({"options": {"autoCompactionAtQuota": false}})).await;
     let node = &world.object(SET)["spec"]["template"]["spec"]["containers"][0];
     let variable = json!({"name": "ETCD_AUTO_COMPACTION_AT_QUOTA", "value": "false"});
     assert_eq!(node["env"][2], variable);
     let file = world.object(&world.config_map_path())["data"]["node.yaml"].to_string();
     assert!(!file.contains("at-quota"), "{file}");
-    for (report, is_ignored) in [(Some(Report::default()), false), (None, true)] {
-        let events = with_members(&mut world, report).await;
-        assert_eq!(events.contains("OptionIgnored"), is_ignored);
-    }
 }

@@ -5,7 +5,7 @@ use raftery_proto::admin::TlsStatus;
 use raftery_walks::Model;
 use serde_json::{Value, json};
 
-use super::world_test::{CORE, DEMO, POD, SET, World};
+use super::world_test::{CORE, DEMO, POD, World};
 use crate::api::DesiredCluster;
 use crate::observe::{Credentials, Snapshot};
 use crate::resources::LABEL_REPLACES_LINEAGE;
@@ -60,15 +60,8 @@ fn members_of_an_ended_lineage_get_no_certificates() {
 }
 
 #[tokio::test]
-async fn an_import_needs_a_version_and_restarts_no_pod() {
-    let spec = json!({"version": "0.4.0", "bootstrap": {"manual": {}}});
-    let mut world = World::with_demo(&spec).await;
-    let (reason, message) = world.stalled("demo");
-    assert_eq!(reason, "InvalidSpec");
-    assert!(message.contains("spec.version to 0.5.0"), "{message}");
-    assert_eq!(world.api.get(SET), None);
-
-    world.edit(DEMO, json!({"spec": {"version": null}})).await;
+async fn an_import_restarts_no_pod() {
+    let mut world = World::with_demo(&json!({"bootstrap": {"manual": {}}})).await;
     let hash = world.hash();
     world.edit(DEMO, json!({"spec": {"bootstrap": null}})).await;
     assert_eq!(world.hash(), hash);

@@ -5,7 +5,7 @@ use raftery_plan::restore::{Report, Room, Seen};
 use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::pass::Pass;
-use crate::api::{DesiredCluster, QUOTA_BYTES_DEFAULT, Release, V0_10, is_at_least};
+use crate::api::{DesiredCluster, QUOTA_BYTES_DEFAULT};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{Snapshot, requested_bytes};
 use crate::resources::restore::{is_fenced, note_of, reset_of};
@@ -16,13 +16,12 @@ use crate::template::Template;
 const RESTARTS_MAX: u32 = 3;
 
 impl Pass<'_> {
-    /// The backup's pod runs `release`, and new members would get `template`.
+    /// New members would get `template`.
     pub(super) fn observe_restore(
         &self,
         desired: &DesiredCluster,
         snapshot: &Snapshot,
         backup: &BackupInputs,
-        release: &Release,
         template: &Template,
     ) -> Seen {
         let children = &snapshot.children;
@@ -51,12 +50,7 @@ impl Pass<'_> {
             lineage: self.status.lineage.as_ref().and_then(|it| it.parse().ok()),
             cluster_version: self.cluster_version(snapshot),
             room: room(desired, snapshot, template),
-            unfit: why_unfit(
-                desired,
-                backup,
-                [&release.version, &template.inputs.version],
-            )
-            .or_else(|| crash_loop(desired, backup)),
+            unfit: why_unfit(desired, backup).or_else(|| crash_loop(desired, backup)),
             trouble: trouble.map(|it| it.message.clone()),
             report,
             ..seen
@@ -121,19 +115,9 @@ fn room(desired: &DesiredCluster, snapshot: &Snapshot, template: &Template) -> R
     }
 }
 
-fn why_unfit(
-    desired: &DesiredCluster,
-    backup: &BackupInputs,
-    versions: [&str; 2],
-) -> Option<String> {
+fn why_unfit(desired: &DesiredCluster, backup: &BackupInputs) -> Option<String> {
     if desired.spec.backup.is_none() {
         return Some("the cluster has no spec.backup".to_owned());
-    }
-    if let Some(version) = versions.iter().find(|it| !is_at_least(it, V0_10)) {
-        return Some(format!(
-            "version {version} cannot restore in place. Set spec.version to 0.10.0 or later and wait \
-             for the rollout, or create the cluster again with spec.bootstrap.backup"
-        ));
     }
     if let Some((BackupPlan::Hold { message, .. }, _)) = &backup.planned {
         return Some(message.clone());

@@ -44,11 +44,8 @@ pub(super) fn in_phase(phase: &str) -> Value {
 
 #[tokio::test]
 async fn a_cluster_that_cannot_restore_says_why() {
-    let mut old = backed_up();
-    old["version"] = json!("0.9.0");
     for (spec, value, cause) in [
         (json!({}), "1f", "has no spec.backup"),
-        (old, "1f", "version 0.9.0 cannot restore in place"),
         (backed_up(), "2e", "the cluster has lineage 1f"),
     ] {
         let mut world = founded(&spec).await;

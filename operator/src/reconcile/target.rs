@@ -1,16 +1,14 @@
 //! Derives the pod template from the spec, and from what the operator has latched.
 
-#[cfg(test)]
-mod deprecated_test;
-
 use std::collections::BTreeMap;
 
 use kube::ResourceExt;
 
+use super::first_build::MIGRATED;
 use crate::api::{
     Annotations, ClientAccess, DesiredCluster, Labels, Metadata, OperatorNotes, PodSettings,
-    PodTemplate, QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, V0_12, fitting_quota,
-    is_at_least, largest_quota, parse_bytes,
+    PodTemplate, QUOTA_BYTES_DEFAULT, RaftClusterStatus, Release, V0_3, V0_11, V0_12,
+    fitting_quota, is_at_least, largest_quota, parse_bytes,
 };
 use crate::images::Images;
 use crate::observe::{
@@ -55,9 +53,10 @@ pub(super) fn latch(
     running: Option<&Template>,
 ) -> OperatorNotes {
     let mut notes = status.operator.clone();
-    notes.retired_image = status.retired_image().map(str::to_owned);
+    notes.takeover = desired.is_taken_over.then(|| MIGRATED.to_owned());
     notes.defaults.clone_from(&desired.recorded_defaults);
-    notes.deprecation.clone_from(&desired.deprecation);
+    notes.has_old_members = snapshot.observed.old_member().is_some()
+        || (notes.has_old_members && snapshot.versions.is_empty());
     let running = running.map(|template| &template.inputs);
     let set = snapshot.children.statefulset.as_ref();
     let restarted_at = set.and_then(|set| template_annotation(set, RESTARTED_AT_ANNOTATION));
@@ -84,9 +83,26 @@ pub(super) fn latch(
     notes.fits_quota.get_or_insert_with(|| match running {
         _ if status.founded => false,
         Some(inputs) => inputs.quota_bytes.is_some() && desired.spec.storage.quota.is_none(),
+        // The members of e2a9e84 had the nodes' default quota, and the data may need all of it.
+        None if desired.is_taken_over => false,
         None => !has_members(snapshot) || has_grown(desired, snapshot),
     });
     notes
+}
+
+/// Members that are too old cannot be upgraded one at a time. While they are stopped, the planner gets no
+/// template to fall back to, so that all of them start with that of the spec.
+pub(super) fn forget_old_templates(
+    snapshot: &mut Snapshot,
+    notes: &OperatorNotes,
+    running: Option<&Template>,
+) {
+    let is_old =
+        notes.has_old_members || running.is_some_and(|it| !is_at_least(&it.inputs.version, V0_11));
+    let set = snapshot.observed.statefulset.as_ref();
+    if is_old && set.is_some_and(|set| set.replicas == 0) {
+        snapshot.observed.templates.clear();
+    }
 }
 
 /// The data of volumes that `maxSize` has expanded is no larger than they allow.

@@ -26,7 +26,10 @@ async fn with_small_member() -> World {
 /// If this test fails, upgrading the operator restarts the pods of existing clusters.
 #[tokio::test]
 async fn the_hash_of_a_spec_never_changes() {
-    let mut world = World::with_demo(&json!({"version": "0.1.0", "image": "node:1"})).await;
+    let mut world = World::new();
+    world.create("demo", "u1", &json!({}));
+    let notes = json!({"release": {"version": "0.1.0", "image": "node:1"}});
+    (world.edit(DEMO, json!({"status": {"operator": notes}}))).await;
     assert_eq!(world.hash(), "3f7142311a3cc1cd");
     let spec = json!({
         "options": {"logLevel": "warn"},
@@ -71,16 +74,14 @@ async fn a_downgrade_below_the_cluster_version_changes_no_template() {
     let status = json!({"clusterVersion": {"current": 10}});
     let patch = json!({"spec": {"version": "0.0.1"}, "status": status});
     world.edit(DEMO, patch).await;
-    assert!(world.stalled("demo").1.contains("older than 0.1"));
+    assert!(world.stalled("demo").1.contains("older than 0.11.0"));
 
     for (runs, cluster_version, wanted, is_refused) in [
         ("0.12.0", 11, "0.11.0", true),
         ("0.12.0", 10, "0.11.0", false),
-        ("0.12.0", 10, "0.10.3", true),
-        ("0.12.0", 7, "0.10.3", false),
-        ("0.8.0", 5, "0.7.0", false),
+        ("0.12.0", 7, "0.11.0", false),
         // Builds between two releases have the number of the earlier one.
-        ("0.10.0", 9, "0.10.1", false),
+        ("0.12.0", 11, "0.12.1", false),
     ] {
         let mut world = World::with_demo(&json!({"version": runs})).await;
         let (before, case) = (
@@ -240,7 +241,7 @@ async fn the_image_is_latched_from_the_founding_on() {
     world.edit(DEMO, json!({"status": {"founded": true}})).await;
     world.operator.context.images.node_image = "node:3".to_owned();
     world
-        .edit(DEMO, json!({"spec": {"version": "0.1.0", "image": "bad"}}))
+        .edit(DEMO, json!({"spec": {"version": "0.12.0", "image": "bad"}}))
         .await;
     // The StatefulSet only gets a new template while a canary is created.
     assert_eq!(world.hash(), good);

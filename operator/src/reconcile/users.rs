@@ -15,14 +15,12 @@ use crate::status::UsersInputs;
 use crate::template::Template;
 
 impl Pass<'_> {
-    /// `version` is the one that the members should run.
     pub(super) fn plan_users(
         &mut self,
         desired: &DesiredCluster,
         snapshot: &Snapshot,
         main: &raftery_plan::Plan,
         passwords: Passwords,
-        version: &str,
     ) -> UsersInputs {
         let is_mutual = |access| access == ClientAccess::MutualTls;
         let inputs = Inputs {
@@ -37,11 +35,7 @@ impl Pass<'_> {
         if plan.step_kind().is_none() {
             self.memory.users_failure = None;
         }
-        UsersInputs {
-            plan,
-            passwords,
-            version: version.to_owned(),
-        }
+        UsersInputs { plan, passwords }
     }
 
     /// Returns the users to note. A former one stays until it and its Secret are known to be gone.

@@ -54,8 +54,7 @@ async fn with_leader(world: &mut World, auth: Option<AuthReport>) -> DeclareUser
     let view = it.snapshot.view(&it.desired, &it.plan.notes);
     it.notes.users = pass.noted_users(&view, &it.snapshot);
     it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
-    let (passwords, version) = (it.users.passwords, &it.template.inputs.version);
-    it.users = pass.plan_users(&it.desired, &it.snapshot, &it.plan, passwords, version);
+    it.users = pass.plan_users(&it.desired, &it.snapshot, &it.plan, it.users.passwords);
     Box::pin(pass.execute(&it)).await.unwrap();
     pass.publish_events().await;
     world.operator.memories.put("u1".to_owned(), pass.memory);
@@ -240,19 +239,6 @@ async fn retained_volumes_start_with_mutual_tls_until_authentication_is_on() {
             expected
         );
     }
-}
-
-#[tokio::test]
-async fn old_members_are_reported_and_found_no_cluster() {
-    let world = World::with_demo(&json!({"version": "0.5.0", "auth": {}})).await;
-    assert!(world.stalled("demo").1.contains("spec.version to 0.6.0"));
-
-    let mut world = World::with_demo(&json!({"version": "0.5.0"})).await;
-    let founded = json!({"spec": {"auth": {}}, "status": {"founded": true}});
-    world.edit(DEMO, founded).await;
-    with_leader(&mut world, None).await;
-    assert_eq!(world.condition("demo", "UsersReady").0, "OldMembers");
-    assert_eq!(world.stalled("demo").0, "OldMembers");
 }
 
 #[tokio::test]

@@ -70,6 +70,17 @@ impl World {
         world
     }
 
+    /// Returns a founded cluster with pods, for which an earlier operator has left these notes.
+    pub(super) async fn with_notes(spec: &Value, notes: &Value) -> Self {
+        let mut world = Self::new();
+        world.create("demo", "u1", spec);
+        let status = json!({"founded": true, "operator": notes});
+        world.edit(DEMO, json!({"status": status})).await;
+        world.create_pods();
+        world.reconcile("demo").await;
+        world
+    }
+
     /// Lets the claims of `demo` be those of members.
     pub(super) fn bind_claims(&self) {
         for ordinal in 0..3 {
@@ -219,6 +230,18 @@ impl World {
 
     pub(super) fn config_map_path(&self) -> String {
         format!("{CORE}/configmaps/demo-config-{}", self.hash())
+    }
+
+    /// Returns the nodes' configuration file for the template in the StatefulSet.
+    pub(super) fn node_options(&self) -> Value {
+        let map = self.object(&self.config_map_path());
+        serde_yaml::from_str(map["data"]["node.yaml"].as_str().unwrap()).unwrap()
+    }
+
+    /// Returns the first container of a StatefulSet.
+    pub(super) fn container(&self, name: &str) -> Value {
+        let mut set = self.object(&format!("{APPS}/statefulsets/{name}"));
+        set["spec"]["template"]["spec"]["containers"][0].take()
     }
 
     pub(super) fn stalled(&self, name: &str) -> (String, String) {

@@ -67,7 +67,7 @@ pub(crate) struct BackupWorkload {
     /// The work that an earlier pod has done for the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) receipt: Option<String>,
-    /// The operator's image, if that of the members lacks the program or an option. An upgrade of the operator
+    /// The operator's image, if that of the members lacks an option. An upgrade of the operator
     /// changes it, and must restart nothing.
     #[serde(skip)]
     pub(crate) other_image: Option<String>,

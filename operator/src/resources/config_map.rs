@@ -103,7 +103,8 @@ fn node_yaml(inputs: &Inputs) -> String {
     .to_yaml()
 }
 
-/// The default is not among the inputs, so it reaches a cluster with its upgrade to version 0.3.
+/// The default is not among the inputs. Members whose template has a version before 0.3 keep their whole
+/// history, whatever their image contains.
 fn compaction(inputs: &Inputs) -> Options {
     let (mode, retention) = match &inputs.options.auto_compaction {
         None if is_at_least(&inputs.version, V0_3) => (Some(CompactionMode::Quota), None),

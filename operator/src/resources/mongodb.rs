@@ -11,7 +11,6 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
-use serde_json::json;
 
 use super::names::{
     CA_KEY, COMPONENT_MONGODB, MONGODB_PORT, MONGODB_URI_KEY, claim_metadata, managed_mongodb_name,
@@ -45,8 +44,8 @@ pub(crate) fn mongodb_uri_secret(desired: &DesiredCluster) -> Option<SecretKeyRe
     }))
 }
 
-/// Returns where members read the connection string. `knows_short_name` is false for members older
-/// than 0.3, whose pods must stay as they are.
+/// Returns where members read the connection string. `knows_short_name` is false for a template with a
+/// version before 0.3, whose hash must stay as it is.
 pub(crate) fn member_uri_secret(
     desired: &DesiredCluster,
     knows_short_name: bool,
@@ -119,8 +118,7 @@ pub(crate) fn mongodb_secret(
     let uri = format!(
         "mongodb://{MONGODB_USERNAME}:{password}@{host}/{MONGODB_DATABASE}?authSource={MONGODB_DATABASE}&directConnection=true&tls=true"
     );
-    // The name of a command must be its first key. Members older than 0.3 need dbAdmin to change
-    // the time of a TTL index.
+    // The name of a command must be its first key.
     let command = format!(
         r#"{{"createUser":"{MONGODB_USERNAME}","pwd":"{password}","roles":["readWrite","dbAdmin"]}}"#
     );
@@ -142,25 +140,6 @@ pub(crate) fn mongodb_secret(
         string_data: Some(data.into()),
         ..Secret::default()
     }
-}
-
-/// Adds the keys that MongoDB's pod and the members mount to a Secret of the release e2a9e84. Its
-/// user is a root in the database `admin`, and stays so that its connection string keeps working.
-pub(crate) fn with_setup_keys(desired: &DesiredCluster, old: &Secret) -> Secret {
-    let mut secret = with_current_uris(desired, old);
-    if let Some(data) = &mut secret.data
-        && let Some(password) = data.get("password").cloned()
-    {
-        // The script only has an effect if the old MongoDB never started.
-        let quoted = json!(String::from_utf8_lossy(&password.0));
-        let command =
-            format!(r#"{{"createUser":"{MONGODB_USERNAME}","pwd":{quoted},"roles":["root"]}}"#);
-        let script = format!(r#"db.getSiblingDB("admin").runCommand({command});"#);
-        let script = ByteString(script.into_bytes());
-        data.entry(CREATE_USER_KEY.to_owned()).or_insert(script);
-        data.entry(ROOT_PASSWORD_KEY.to_owned()).or_insert(password);
-    }
-    secret
 }
 
 /// Returns the Secret with connection strings for this namespace. Credentials and options stay.
@@ -211,6 +190,8 @@ pub(crate) fn mongodb_service(desired: &DesiredCluster) -> Service {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

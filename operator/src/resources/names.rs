@@ -59,7 +59,7 @@ pub(crate) const DEFAULTS_ANNOTATION: &str = "raftery.dev/defaults";
 pub(crate) const MONGODB_IMAGE_ANNOTATION: &str = "raftery.dev/mongodb-image";
 /// Annotation of the claims of a cluster that was taken over, with the value [`OLD_RELEASE`].
 pub(crate) const TAKEN_OVER_ANNOTATION: &str = "raftery.dev/taken-over-from";
-pub(crate) const OLD_RELEASE: &str = "e2a9e84";
+const OLD_RELEASE: &str = "e2a9e84";
 
 pub(super) const CLIENT_PORT: u16 = 2379;
 pub(super) const PEER_PORT: u16 = 2380;
@@ -92,8 +92,8 @@ pub(crate) fn selector_labels(name: &str, component: &str) -> BTreeMap<String, S
         .into()
 }
 
-/// Returns the labels by which the release e2a9e84 selected. Today's pods have them, too.
-pub(crate) fn old_selector_labels(name: &str, component: &str) -> BTreeMap<String, String> {
+/// Returns Kubernetes' recommended labels. The objects of the build e2a9e84 have no others.
+pub(crate) fn app_labels(name: &str, component: &str) -> BTreeMap<String, String> {
     let labels = [
         (LABEL_NAME, "raftery"),
         (LABEL_INSTANCE, name),
@@ -217,7 +217,7 @@ pub(crate) fn owner_reference(desired: &DesiredCluster) -> OwnerReference {
 /// Returns the labels of every object that the operator creates.
 pub(super) fn object_labels(name: &str, component: &str) -> BTreeMap<String, String> {
     let mut labels = selector_labels(name, component);
-    labels.extend(old_selector_labels(name, component));
+    labels.extend(app_labels(name, component));
     let common = [
         (LABEL_PART_OF, "raftery"),
         (LABEL_MANAGED_BY, "raftery-operator"),

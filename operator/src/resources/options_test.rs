@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::config_map;
 use crate::api::DesiredCluster;
-use crate::template::{Inputs, Template};
+use crate::template::Template;
 
 fn node_config(inputs: Value) -> NodeConfig {
     let template = Template::new(serde_json::from_value(inputs).unwrap());
@@ -19,7 +19,7 @@ fn node_config(inputs: Value) -> NodeConfig {
 }
 
 #[test]
-fn only_nodes_that_know_the_default_compaction_get_it() {
+fn templates_before_0_3_never_get_the_default_compaction() {
     let week = Duration::from_hours(7 * 24);
     for (version, setting, expected) in [
         ("0.2.0", json!(null), None),
@@ -83,43 +83,6 @@ fn the_way_for_clients_leaves_peers_and_admin_alone() {
         );
         assert_eq!(config.tls.peer, default.tls.peer);
         assert_eq!(config.tls.admin, default.tls.admin);
-    }
-}
-
-#[test]
-fn a_field_that_the_version_lacks_names_the_version() {
-    for (mut inputs, too_old, first) in [
-        (json!({"plainMetrics": true}), "0.2.9", "0.3.0"),
-        (
-            json!({"options": {"shedClients": false}}),
-            "0.9.0",
-            "0.10.0",
-        ),
-        (
-            json!({"options": {"leaderPlacement": true}}),
-            "0.9.0",
-            "0.10.0",
-        ),
-        (json!({"ledgerDropsOldest": true}), "0.2.0", "0.3.0"),
-        (json!({"options": {"maxTxnKeys": 1}}), "0.1.0", "0.2.0"),
-        (
-            json!({"options": {"poolMemoryBytes": "1Gi"}}),
-            "0.1.0",
-            "0.2.0",
-        ),
-    ] {
-        let mut check = |version: &str| {
-            inputs["version"] = version.into();
-            serde_json::from_value::<Inputs>(inputs.clone())
-                .unwrap()
-                .check_version()
-        };
-        let error = check(too_old).unwrap_err().to_string();
-        assert!(
-            error.contains(&format!("set spec.version to {first}")),
-            "{error}"
-        );
-        assert_eq!(check(first), Ok(()));
     }
 }
 

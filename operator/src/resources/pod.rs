@@ -133,7 +133,7 @@ fn node_variables(inputs: &Inputs) -> Vec<EnvVar> {
         field_variable("POD_NAME", "metadata.name"),
         field_variable("POD_NAMESPACE", "metadata.namespace"),
     ];
-    // Older nodes ignore an unknown variable, but would refuse to start with this option in their file.
+    // It cannot move to the file, because the ConfigMaps of existing templates never change.
     variables.extend(inputs.options.auto_compaction_at_quota.map(|is_on| EnvVar {
         name: "ETCD_AUTO_COMPACTION_AT_QUOTA".to_owned(),
         value: Some(is_on.to_string()),

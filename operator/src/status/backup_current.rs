@@ -325,7 +325,7 @@ fn of_report(
         inputs.plan.notes.cluster_id,
         BackupReport::lag_seconds_max(interval),
     );
-    if report.is_current(cluster, interval) {
+    if report.is_current() {
         return ConditionValue::yes("Current", format!("{url} follows the cluster"));
     }
     match report.lag_behind(cluster) {

@@ -43,7 +43,6 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
                 Doubt::NoLeader => "the cluster had no leader when it stopped",
                 Doubt::NotCurrent => "it was not current when the cluster stopped",
                 Doubt::LateWrites => "clients wrote while the members were shutting down",
-                Doubt::OldPod => "a pod before version 0.10.0 does not report its last upload",
             };
             ConditionValue::no(
                 "Unconfirmed",

@@ -42,19 +42,18 @@ fn end(trial: &Trial, previous: Option<&Time>, now: Timestamp) -> Option<Time> {
     Some(previous.filter(is_close).cloned().unwrap_or(Time(end)))
 }
 
-/// Returns true if an upgrade is on trial.
-fn is_on_trial(inputs: &StatusInputs<'_>) -> bool {
-    let versions = inputs.snapshot.leaders_versions(inputs.view);
-    versions.is_some_and(|it| it.trial.is_some())
-}
-
-/// Returns the message for a feature that waits for a higher cluster version, if a trial withholds that.
-pub(super) fn awaiting_trial(inputs: &StatusInputs<'_>) -> Option<String> {
-    let goal = &inputs.desired.goal;
-    is_on_trial(inputs).then(|| {
-        format!(
-            "waiting for the end of the trial period after the upgrade; to end it now, run {}",
-            goal.kubectl(&format!("raftery upgrade {} --finalize", goal.name))
-        )
-    })
+/// Returns the message for a feature that waits for a higher cluster version.
+pub(super) fn awaiting_version(inputs: &StatusInputs<'_>) -> String {
+    let (goal, versions) = (
+        &inputs.desired.goal,
+        inputs.snapshot.leaders_versions(inputs.view),
+    );
+    if versions.is_none_or(|it| it.trial.is_none()) {
+        return "waiting for a higher cluster version, which needs all members to be reachable"
+            .to_owned();
+    }
+    format!(
+        "waiting for the end of the trial period after the upgrade; to end it now, run {}",
+        goal.kubectl(&format!("raftery upgrade {} --finalize", goal.name))
+    )
 }

@@ -4,7 +4,7 @@ use raftery_plan::{ClusterView, Plan, PlanState, backup_stop, certificates, user
 
 use super::conditions::ConditionValue;
 use super::problem::Problem;
-use crate::api::{BackupStatus, DesiredCluster, RolloutStatus, V0_6, is_at_least};
+use crate::api::{BackupStatus, DesiredCluster, RolloutStatus};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupReport, ObservedBackup, ObservedMongodb, Passwords, Snapshot};
 
@@ -61,20 +61,14 @@ impl BackupInputs {
 pub(crate) struct UsersInputs {
     pub(crate) plan: users::Plan,
     pub(crate) passwords: Passwords,
-    /// The version that the members should run.
-    pub(crate) version: String,
 }
 
 impl UsersInputs {
-    pub(super) fn needs_upgrade(&self) -> bool {
-        self.plan == users::Plan::OldMembers && !is_at_least(&self.version, V0_6)
-    }
-
     /// Returns whether the users are about to change without a person's help.
     pub(crate) fn is_pending(&self) -> bool {
         self.plan.step_kind().is_some()
             || self.passwords.error.is_some()
-            || (self.plan == users::Plan::OldMembers && !self.needs_upgrade())
+            || self.plan == users::Plan::AwaitVersion
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use raftery_plan::kubectl;
+use raftery_plan::{Obstacle, kubectl};
 
 use crate::error::{Error, ErrorClass, format_error_chain};
 
@@ -31,6 +31,20 @@ impl Problem {
                 "Correct the spec with {}.",
                 kubectl(namespace, &format!("edit raftcluster {name}"))
             ),
+            stalls: true,
+        }
+    }
+
+    pub(crate) fn first_build() -> Self {
+        Self {
+            reason: Obstacle::OldMembers.name(),
+            summary:
+                "this cluster comes from the build e2a9e84, and the operator does not change it"
+                    .to_owned(),
+            advice:
+                "Migrate it with the steps for e2a9e84 in the changelog of 0.13.0. They stop all \
+                     members once, and keep the volumes."
+                    .to_owned(),
             stalls: true,
         }
     }

@@ -4,7 +4,7 @@
 use raftery_plan::quotas::{Level, Plan};
 use raftery_status::names::reasons::{PREFIX_FULL, PREFIX_NEARLY_FULL};
 
-use super::cluster_version::awaiting_trial;
+use super::cluster_version::awaiting_version;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use crate::api::{COMPACTION_CHOICE, QuotasStatus};
@@ -34,8 +34,6 @@ pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     let desired = inputs.desired;
     let edit = desired.goal.edit_command();
     let plan = (inputs.snapshot).plan_quotas(desired, inputs.view, inputs.plan);
-    let mut members = inputs.view.identities();
-    let all_support_quotas = members.all(|(at, _)| inputs.snapshot.quotas.contains_key(&at));
     let pending = |message: &str| ConditionValue::no("Pending", message);
     let is_undecided = desired.spec.options.is_compaction_undecided();
     let choice = format!("{COMPACTION_CHOICE}. Edit the spec with {edit}.");
@@ -48,17 +46,7 @@ pub(super) fn applied(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
             ConditionValue::no("InvalidSpec", message)
         }
         Plan::NoLeader => no_leader(),
-        Plan::AwaitVersion if let Some(message) = awaiting_trial(inputs) => pending(&message),
-        Plan::AwaitVersion if all_support_quotas => pending(
-            "waiting for cluster version 9, which needs all members to be reachable and to run 0.11.0 or later",
-        ),
-        Plan::OldLeader | Plan::AwaitVersion => {
-            let message = format!(
-                "spec.quotas has no effect until all members run 0.11.0 or later, and the cluster version has \
-                 risen to 9. Check spec.version and spec.image with {edit}."
-            );
-            ConditionValue::no("OldMembers", message)
-        }
+        Plan::AwaitVersion => pending(&awaiting_version(inputs)),
         Plan::AwaitChoice if is_undecided => {
             ConditionValue::no("InvalidSpec", format!("no rule is in force yet: {choice}"))
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raftery_plan::certificates::{self, Report, State};
-use raftery_plan::{Alarm, ClusterId, ClusterView, Identity, Observed, plan};
+use raftery_plan::{Alarm, ClusterId, ClusterView, Identity, Observed};
 use raftery_walks::{Flaw, Model};
 use serde_json::json;
 
@@ -31,7 +31,7 @@ pub(super) fn status_for(
     observed: Observed,
 ) -> RaftClusterStatus {
     desired.goal = model.spec.clone();
-    let plan = plan(&model.spec, &observed, model.notes.clone(), model.now);
+    let plan = model.plan_for(&observed);
     let snapshot = Snapshot {
         observed,
         ..Snapshot::default()
@@ -361,16 +361,6 @@ fn a_shared_disk_with_room_for_a_whole_volume_is_not_nearly_full() {
         let warns = reason(&status, "StorageFits") == ("False", "NearlyFull");
         assert_eq!(warns, is_nearly_full, "{disk:?}");
     }
-}
-
-#[test]
-fn old_members_do_not_count_as_writable() {
-    let status = status_with(0, |own| own.space = None);
-    assert_eq!(reason(&status, "Writable"), ("Unknown", "NotReported"));
-    assert_eq!(
-        (reason(&status, "Ready").0, &status.storage),
-        ("True", &None)
-    );
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use raftery_plan::certificates::{ClientSecret, Holder};
 use raftery_plan::users::Plan;
 
-use super::cluster_version::awaiting_trial;
+use super::cluster_version::awaiting_version;
 use super::conditions::ConditionValue;
 use super::inputs::StatusInputs;
 use super::problem::Problem;
@@ -40,11 +40,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
     Some(match inputs.users.plan {
         Plan::Unmanaged => return None,
         Plan::NoLeader => ConditionValue::unknown("NoLeader", "no leader reports the users"),
-        Plan::OldMembers if let Some(message) = awaiting_trial(inputs) => pending(&message),
-        Plan::OldMembers if inputs.desired.spec.image.is_some() => pending(
-            "waiting until all members run version 0.6.0 or later; check that spec.image has such a version",
-        ),
-        Plan::OldMembers => pending("waiting until all members run version 0.6.0 or later"),
+        Plan::AwaitVersion => pending(&awaiting_version(inputs)),
         Plan::AwaitMutualTls => pending("waiting until all pods require client certificates"),
         Plan::ReadOnly => pending("the users do not change while the cluster is paused or blocked"),
         Plan::Declare => pending("declaring the users"),
@@ -66,23 +62,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
     let goal = &inputs.desired.goal;
     let users = inputs.users;
-    let fields = match inputs.desired.spec.image {
-        Some(_) => "spec.image and spec.version",
-        None => "spec.version",
-    };
-    let (reason, summary, advice) = if users.needs_upgrade() {
-        (
-            "OldMembers",
-            format!(
-                "spec.auth has no effect, because members of version {} do not support users",
-                users.version
-            ),
-            format!(
-                "Set {fields} to 0.6.0 or later with {}.",
-                goal.edit_command()
-            ),
-        )
-    } else if !users.passwords.unusable.is_empty() {
+    let (reason, summary, advice) = if !users.passwords.unusable.is_empty() {
         (
             "PasswordMissing",
             users.passwords.unusable.join("; "),

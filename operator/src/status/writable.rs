@@ -29,13 +29,6 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         None if plan.notes.founded => {
             ConditionValue::no("NoLeader", with_advice("no leader with a quorum responds"))
         }
-        Some(leader) if leader.open && leader.space.is_none() => ConditionValue::unknown(
-            "NotReported",
-            format!(
-                "members older than 0.3.0 do not report alarms; see {}",
-                inputs.view.etcdctl("alarm list")
-            ),
-        ),
         Some(leader) if leader.open => {
             ConditionValue::yes("Writable", "there is a leader, and it accepts writes")
         }

@@ -21,7 +21,7 @@ pub const CHECKING_FOR_WRITER: &str = "checking that no other cluster still writ
 #[expect(missing_docs, reason = "docs/reference/backup.md describes the fields")]
 pub struct BackupReport<Answer> {
     pub phase: BackupPhase,
-    /// Whether a restore now gives `revision`, without errors or lag. Pods before 0.10.0 don't say.
+    /// Whether a restore now gives `revision`, without errors or lag.
     pub current: Option<bool>,
     pub owner: Option<String>,
     pub history: Option<String>,
@@ -56,15 +56,9 @@ pub enum BackupPhase {
 }
 
 impl<Answer> BackupReport<Answer> {
-    /// Returns whether the backup follows this cluster, whose changes it stores every `interval`.
-    pub fn is_current<Id: Copy + FromStr + PartialEq>(
-        &self,
-        cluster: Option<Id>,
-        interval: Duration,
-    ) -> bool {
-        let follows = self.phase == BackupPhase::Following
-            && (self.lag_behind(cluster)).is_some_and(|lag| lag <= Self::lag_seconds_max(interval));
-        self.errors.is_empty() && self.current.unwrap_or(follows)
+    /// Returns whether the backup follows its cluster.
+    pub fn is_current(&self) -> bool {
+        self.errors.is_empty() && self.current == Some(true)
     }
 
     /// While a restored cluster is unreachable, the pod describes the history of its predecessor.

@@ -11,7 +11,6 @@ use crate::open_enum::OpenEnum;
 /// Status of one member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-// Release e2a9e84 writes neither `name` nor `ready`, and `role` only once the member has joined.
 #[schemars(!default, extend("required" = ["id", "ordinal", "phase"]))]
 pub struct MemberStatus {
     /// Name of the member and of its pod.
@@ -143,10 +142,6 @@ pub enum MemberPhase {
     Replacing,
     /// spec.replicas is 0.
     Stopped,
-    /// The member is being removed. Only release e2a9e84 writes this phase.
-    Removing,
-    /// The member belongs to a bootstrap that failed. Only release e2a9e84 writes this phase.
-    Abandoned,
 }
 
 /// When a member was slow.

@@ -6,11 +6,9 @@
 #![expect(missing_docs, reason = "tests set the fields of the model directly")]
 
 mod model;
-mod takeover;
 mod walk;
 
 pub use model::{
     BROKEN_RULE, Claim, Driver, Flaw, GIB, Model, Policies, Power, Scarcity, Topology, printed,
 };
-pub use takeover::walk_takeover;
 pub use walk::{Counts, FIRST_ADMISSION_SEED, FIRST_SCARCE_SEED, FIRST_ZONED_SEED, walk};

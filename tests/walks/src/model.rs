@@ -90,7 +90,7 @@ pub struct Model {
     pub is_operator_cut_off: bool,
     /// The members of an ended lineage cannot reach those of the new one.
     pub is_split: bool,
-    /// Templates whose nodes are older than 0.5.0.
+    /// Templates whose nodes are older than 0.11.0.
     pub old_templates: BTreeSet<String>,
     /// A policy gives every new claim this storage class.
     pub forced_class: Option<String>,
@@ -291,9 +291,9 @@ impl Model {
         self.plan_for(&self.observe())
     }
 
-    pub(crate) fn plan_for(&self, observed: &Observed) -> Plan {
+    pub fn plan_for(&self, observed: &Observed) -> Plan {
         let (admission, notes) = (self.observe_admission(), self.notes.clone());
-        raftery_plan::plan_with_admission(&self.spec, observed, &admission, notes, self.now)
+        raftery_plan::plan(&self.spec, observed, &admission, notes, self.now)
     }
 
     /// Lets the operator reconcile once, then lets one second pass.

@@ -98,13 +98,8 @@ pub struct Plan {
     pub warning: Option<String>,
 }
 
-/// Like [`plan_for`], with placeholders in the commands of the warning.
-pub fn plan(inputs: &Inputs<'_>, notes: &mut Notes, now: Timestamp) -> Plan {
-    plan_for("NAME", "NAMESPACE", inputs, notes, now)
-}
-
 /// Chooses the images for the RaftCluster of this name, and updates the notes.
-pub fn plan_for(
+pub fn plan(
     name: &str,
     namespace: &str,
     inputs: &Inputs<'_>,

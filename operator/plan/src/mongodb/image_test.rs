@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::image::{Inputs, Notes, Plan, PodFailure, plan_for};
+use super::image::{Inputs, Notes, Plan, PodFailure, plan};
 
 fn change<'a>(from: &'a str, to: &'a str) -> Inputs<'a> {
     Inputs {
@@ -16,7 +16,7 @@ fn change<'a>(from: &'a str, to: &'a str) -> Inputs<'a> {
 
 /// Plans at this time, and lets the StatefulSet follow.
 fn apply(inputs: &mut Inputs<'_>, notes: &mut Notes, second: i64) -> Plan {
-    let plan = plan_for(
+    let plan = plan(
         "demo",
         "shop",
         inputs,

@@ -25,7 +25,6 @@ pub struct Spread {
 
 /// A move that counts against the limit across clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Move {
     /// When it began.
     pub since: Timestamp,

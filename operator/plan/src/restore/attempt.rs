@@ -74,7 +74,7 @@ pub(crate) fn fence_attempt(view: &ClusterView<'_>) -> Option<Decision> {
     let is_listed = |pod: &Pod| abandoned.is_some_and(|it| it.pods.contains(&pod.version.uid));
     // The node responds, but `hide_old_data` has removed its report.
     let is_hidden = |seen: &Ordinal| {
-        seen.can_reset && seen.node.is_none() && seen.claim.iter().any(|it| reset.covers(it))
+        seen.has_reported && seen.node.is_none() && seen.claim.iter().any(|it| reset.covers(it))
     };
     let (ordinal, pod) = view.pods().find(|(ordinal, pod)| {
         !pod.terminating && (is_listed(pod) || view.seen(*ordinal).is_some_and(is_hidden))
@@ -142,7 +142,7 @@ fn review(view: &mut ClusterView<'_>, decision: Decision) -> Decision {
     let has_majority = replicas as usize - silent.len() > replicas as usize / 2;
     let is_possible = !attempt.is_abandoned()
         && has_majority
-        && volumes::can_erase(view)
+        && volumes::runs_spec_template(view)
         && view.identities().all(|(_, own)| own.cluster_id == id);
     let is_due = view.admission.abandon == Some(id) || is_harmless(view, &attempt, &silent);
     if is_possible && is_due {
@@ -217,11 +217,6 @@ fn find_remedy(
         return Some(format!(
             "To begin the restore again on the members that run, run {annotate}."
         ));
-    }
-    // Members that cannot erase their data only begin again before `founded` is set.
-    let mut seen = view.observed.ordinals.values();
-    if view.notes.founded && seen.any(|it| it.node.is_some() && !it.can_reset) {
-        return None;
     }
     let lost = (silent.iter().copied()).find(|at| view.is_machine_away(*at))?;
     let (claim, pod) = (spec.claim_name(lost), spec.pod_name(lost));

@@ -67,7 +67,7 @@ pub(crate) fn refresh(
         return view.notes;
     };
     if !spec.paused
-        && observed.blocker.is_none()
+        && !observed.is_blocked()
         && view.is_restore_copied()
         && let Err(cause) = advance(&view, &mut note)
     {
@@ -101,7 +101,6 @@ pub(super) fn forget_members(notes: &mut Notes) {
     (notes.founded, notes.cluster_id) = (false, None);
     (notes.fence, notes.recovery, notes.recover_called) = (None, None, None);
     notes.members.clear();
-    notes.old_claims.clear();
     notes.quarantined.clear();
 }
 
@@ -171,7 +170,7 @@ fn begin(view: &ClusterView<'_>, request: &Request, earlier: Vec<String>) -> Not
     };
     let refusal = if !view.notes.founded {
         Some("the RaftCluster is new or has lost its status, so the annotation may be a leftover")
-    } else if view.spec.paused || view.observed.blocker.is_some() {
+    } else if view.spec.paused || view.observed.is_blocked() {
         Some(READ_ONLY)
     } else if view.identities().next().is_none() && view.observed.restore.lineage.is_none() {
         Some("the cluster's lineage is not known")

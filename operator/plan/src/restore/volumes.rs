@@ -1,7 +1,6 @@
 //! Proves that a majority of the restored members can run, and chooses the volumes that they keep.
 //!
-//! A member that runs now is the proof for its own volume. New volumes are only requested for members that
-//! are too old to erase their data, or if too few members run.
+//! A member that runs now is the proof for its own volume. New volumes are only requested if too few members run.
 
 use crate::decision::Decision;
 use crate::gates;
@@ -99,13 +98,13 @@ pub(super) fn choose(
 /// The restored members get the template of the spec, and their order must name the old cluster.
 fn can_reset(view: &ClusterView<'_>) -> bool {
     let is_known = view.notes.cluster_id.is_some() || view.identities().next().is_some();
-    is_known && can_erase(view)
+    is_known && runs_spec_template(view)
 }
 
-/// Returns whether pods with the template of the spec know the order to erase their data.
-pub(super) fn can_erase(view: &ClusterView<'_>) -> bool {
+/// Returns whether a node with the template of the spec responds, and so could erase its data.
+pub(super) fn runs_spec_template(view: &ClusterView<'_>) -> bool {
     view.pods().any(|(ordinal, pod)| {
-        pod.template == view.spec.template && view.seen(ordinal).is_some_and(|it| it.can_reset)
+        pod.template == view.spec.template && view.seen(ordinal).is_some_and(|it| it.has_reported)
     })
 }
 

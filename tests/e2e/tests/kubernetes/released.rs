@@ -22,8 +22,6 @@ use crate::{READY_LIMIT, REPLACED_LIMIT};
 /// The examples that run. The first has volumes of 1Gi and a managed MongoDB.
 const RUNNING: [&str; 2] = ["demo", "minimal"];
 const RECONCILING_TIME: Duration = Duration::from_secs(60);
-/// The first releases gave this quota even to a volume of 1Gi.
-const OLD_QUOTA_BYTES: u64 = 2 << 30;
 /// Each default would change a cluster that took it.
 const NEW_VALUES: [&str; 2] = [
     "--set=installationName=test,maxConcurrentRollouts=1",
@@ -34,7 +32,7 @@ const NEW_VALUES: [&str; 2] = [
         "monitoring": {"enabled": true}}"#,
 ];
 /// The tags of Raftery's images are left to the chart.
-const IMAGES: &str = "--set=image.repository=localhost/raftery-operator,\
+pub(crate) const IMAGES: &str = "--set=image.repository=localhost/raftery-operator,\
     nodeImage.repository=localhost/raftery-node,imagePullPolicy=Never,\
     mongodb.image.repository=localhost/raftery-mongodb,mongodb.image.tag=any-kernel";
 
@@ -67,7 +65,7 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
         }
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
-    wait_for_quota_verdict(demo, &before[0]).await?;
+    wait_for_quota_verdict(demo).await?;
     wait_for_mongodb(demo).await?;
     demo.patch(&json!({ "deletionProtection": true })).await?;
     check_guard_and_lift_it(demo).await?;
@@ -80,7 +78,7 @@ async fn an_upgrade_from_a_release_restarts_and_refuses_nothing() -> Outcome {
         assert_eq!(after.quota_bytes, before.quota_bytes);
         assert_eq!(after.defaults, before.defaults);
     }
-    wait_for_quota_verdict(demo, &before[0]).await?;
+    wait_for_quota_verdict(demo).await?;
     wait_for_mongodb(demo).await?;
     try_join_all(watched.into_iter().map(|watched| watched.finish(3))).await?;
     progress.print("the members run the new version");
@@ -151,12 +149,9 @@ async fn check_new_cluster_takes_defaults(kube: &Kube) -> Result<()> {
     Ok(())
 }
 
-async fn wait_for_quota_verdict(demo: &RaftCluster, before: &State) -> Result<()> {
+async fn wait_for_quota_verdict(demo: &RaftCluster) -> Result<()> {
     demo.wait_until("the quota is judged", READY_LIMIT, |status| {
-        if before.quota_bytes < OLD_QUOTA_BYTES {
-            return status.has("StorageFits", "True");
-        }
-        status.has("StorageFits", "False") && status.reports("StorageFits", "QuotaTooLarge", &[])
+        status.has("StorageFits", "True")
     })
     .await?;
     Ok(())

@@ -1,4 +1,4 @@
-//! The takeover of a running cluster of the release e2a9e84, with its chart and its example.
+//! The migration of a running cluster of the build e2a9e84, with the steps of the changelog.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,28 +12,30 @@ use mongodb::bson::Document;
 use raftery_e2e::kube::{Kube, RaftCluster, Sandbox, ip, is_ready};
 use raftery_e2e::operator::Installation;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::pods::{self, Network};
+use raftery_e2e::pods::Network;
 use raftery_e2e::report::Progress;
 use raftery_e2e::writer::{Record, Writer};
-use raftery_e2e::{environment, etcd, http, machines, mongo, wait};
+use raftery_e2e::{environment, etcd, http, machines, mongo, process, wait};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::READY_LIMIT;
 use crate::clusters::VERSION;
+use crate::released::IMAGES;
 
+const STEPS: &str = include_str!("takeover/steps.sh");
 const OUTAGE_LIMIT: Duration = Duration::from_secs(120);
 const UNTOUCHED_TIME: Duration = Duration::from_secs(25);
 const PUTS_PER_SECOND: u32 = 20;
-const OLD_VERSION: &str = "0.1.0";
 const OLD_MEMBERS: &str = "app.kubernetes.io/instance=demo,app.kubernetes.io/component=node";
 /// The old operator cannot tell MongoDB to start on the newest kernels.
-const OTHER_VALUES: &str =
-    "--set=imagePullPolicy=Never,mongodb.image=localhost/raftery-mongodb:any-kernel";
+const OLD_VALUES: &str = "--set=image=localhost/raftery-operator:0.1.0,\
+    nodeImage=localhost/raftery-node:0.1.0,imagePullPolicy=Never,\
+    mongodb.image=localhost/raftery-mongodb:any-kernel";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a development cluster without the chart: CASE=takeover make soak"]
-async fn a_cluster_of_the_first_release_is_taken_over() -> Outcome {
+async fn the_volumes_of_the_first_build_keep_keys_and_documents() -> Outcome {
     let release = std::env::var_os("RAFTERY_RELEASE").map(PathBuf::from);
     let release = release.context("RAFTERY_RELEASE is not set; see hack/released-operator.sh")?;
     let progress = Progress::default();
@@ -52,14 +54,20 @@ async fn a_cluster_of_the_first_release_is_taken_over() -> Outcome {
     for name in ["localhost/raftery-operator", "localhost/raftery-node"] {
         machines::tag_image(&format!("{name}:dev"), &format!("{name}:{VERSION}"))?;
     }
-    let arguments = ["--reuse-values", "--take-ownership", &images(VERSION)];
     let chart = environment::checkout("charts/raftery");
+    let reused = ["--reuse-values", "--take-ownership"];
+    let refusal = Installation::MAIN
+        .install_chart(&chart, &reused)
+        .await
+        .err();
+    let refusal = format!("{:#}", refusal.context("Helm accepts the old values")?);
+    assert!(refusal.contains("set image.repository"), "{refusal}");
+    let arguments = ["--reset-values", "--take-ownership", IMAGES];
     Installation::MAIN.install_chart(&chart, &arguments).await?;
-    let status = demo
-        .wait_until("the takeover is offered", READY_LIMIT, |status| {
-            status.is_stalled("TakeoverRequired", &["`kubectl annotate "])
-        })
-        .await?;
+    demo.wait_until("the migration is demanded", READY_LIMIT, |status| {
+        status.is_stalled("OldMembers", &["e2a9e84", "changelog"])
+    })
+    .await?;
     tokio::time::sleep(UNTOUCHED_TIME).await;
     assert_eq!(pod_runs(kube).await?, pods);
     let all = "pods,pvc,statefulsets,services,secrets,configmaps,pdb,networkpolicies";
@@ -72,24 +80,12 @@ async fn a_cluster_of_the_first_release_is_taken_over() -> Outcome {
     assert_eq!(kube.kubectl(&touched).await?, "");
     progress.print("the new operator has changed nothing");
 
-    let message = &status.condition("Stalled").context("not stalled")?.message;
-    let command = message
-        .split('`')
-        .find_map(|it| it.strip_prefix("kubectl "));
-    let command: Vec<_> = command.context("no command")?.split(' ').collect();
-    let operator = Installation::MAIN.active_replica().await?;
-    kube.kubectl(&command).await?;
-    demo.wait_until("the outage has begun", READY_LIMIT, |status| {
-        status.operator["takeover"] != "Waiting"
-    })
-    .await?;
-    pods::kill_operator(&operator).await?;
+    run_steps(demo).await?;
     demo.settled(READY_LIMIT * 2).await?;
     progress.print("the members run the new version");
 
     let pods = pod_runs_of(kube, OLD_MEMBERS).await?;
     kube.apply(&manifest).await?;
-    demo.annotate("raftery.dev/take-over-").await?;
     demo.wait_until("the ledger is exported", READY_LIMIT, |status| {
         status.has("LedgerExported", "True") && status.version == VERSION
     })
@@ -105,24 +101,28 @@ async fn a_cluster_of_the_first_release_is_taken_over() -> Outcome {
     assert_eq!(lasting_objects(demo).await?, lasting);
     assert_eq!(pod_runs_of(kube, OLD_MEMBERS).await?, pods);
     let outage = record.longest_gap();
-    println!(
-        "figure: takeover: no put was acknowledged for {outage:.1?}, with the operator killed"
-    );
+    println!("figure: migration from e2a9e84: no put was acknowledged for {outage:.1?}");
     assert!(outage <= OUTAGE_LIMIT, "the outage took {outage:?}");
     Ok(())
 }
 
-/// The old chart takes its images as text.
-fn images(version: &str) -> String {
-    format!(
-        "--set=image=localhost/raftery-operator:{version},nodeImage=localhost/raftery-node:{version}"
-    )
+async fn run_steps(demo: &RaftCluster) -> Result<()> {
+    let in_namespace = r#"kubectl() { "$KUBECTL" --namespace "$namespace" "$@"; }"#;
+    let mut shell = tokio::process::Command::new("sh");
+    shell
+        .args(["-euc", &format!("{in_namespace}\n{STEPS}")])
+        .env("KUBECTL", environment::tool("kubectl")?)
+        .env("namespace", &demo.kube.namespace)
+        .env("name", &demo.name);
+    println!("{}", process::run(&mut shell).await?);
+    Ok(())
 }
 
 async fn start_old_cluster(demo: &RaftCluster, release: &Path, manifest: &str) -> Result<()> {
     let chart = release.join("charts/raftery");
-    let arguments = [OTHER_VALUES, &images(OLD_VERSION)];
-    Installation::MAIN.install_chart(&chart, &arguments).await?;
+    Installation::MAIN
+        .install_chart(&chart, &[OLD_VALUES])
+        .await?;
     demo.kube.apply(manifest).await?;
     demo.wait_until("the old cluster is ready", READY_LIMIT * 2, |status| {
         status.has("Ready", "True") && status.ready_replicas == 3
@@ -163,7 +163,7 @@ async fn check_member(demo: &RaftCluster, ordinal: u32, record: &Record) -> Resu
     Ok(())
 }
 
-/// Describes what a takeover must keep: IDs of the cluster and its members, claims, and addresses.
+/// Describes what the migration must keep: IDs of the cluster and its members, claims, and addresses.
 async fn lasting_objects(demo: &RaftCluster) -> Result<Vec<String>> {
     let (kube, all) = (&demo.kube, ListParams::default());
     let status = demo.status().await?;

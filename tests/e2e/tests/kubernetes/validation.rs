@@ -45,6 +45,7 @@ const REFUSED_CHANGES: &str = "
 const STALLING_CHANGES: &str = "
     version                          | 99.0.0             | newer than the operator
     version                          | 0.0.1              | older than
+    pod.tolerations                  | [{ key: a }]       | to spec.podTemplate.spec.tolerations
     options.segmentBytes             | 1Gi                | at most 1/32
     podTemplate.metadata.labels      | { team: a b }      | a valid label must
     podTemplate.metadata.annotations | { a b: c }         | name part must consist of

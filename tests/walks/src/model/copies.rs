@@ -1,6 +1,6 @@
 //! Volumes that were restored into another namespace, and how one of them continues.
 
-use raftery_plan::{Identity, Lineage, MemberId, Moved, Plan, Role, Step};
+use raftery_plan::{Identity, Lineage, MemberId, Plan, Role, Step};
 
 use super::raft::Raft;
 use super::{Flaw, Model};
@@ -130,10 +130,7 @@ impl Model {
         let report = Identity {
             role: Role::Follower,
             leader: None,
-            moved: Some(Moved {
-                from: format!("https://demo-{ordinal}.demo-peers.origin.svc:2380"),
-                is_held: true,
-            }),
+            moved_from: Some(format!("https://demo-{ordinal}.demo-peers.origin.svc:2380")),
             ..model.report(ordinal, identity, &model.listed_members())
         };
         Some(Box::new(Copy { report, raft }))

@@ -7,13 +7,13 @@ use raftery_plan::{Comparison, MemberId, Plan, Step};
 use super::Model;
 
 /// Templates with an image of their own. `wrong` spoils its member's data, `mute` never finishes a
-/// comparison, `deaf` never begins one, and `old` does not know the call.
+/// comparison, and `deaf` never begins one.
 pub(crate) const NEW_IMAGES: [&str; 5] = [
     "image-wrong",
     "image-good",
     "image-mute",
     "image-deaf",
-    "image-old",
+    "image-other",
 ];
 
 impl Model {
@@ -35,7 +35,6 @@ impl Model {
     pub(super) fn comparison(&self, ordinal: u32) -> Comparison {
         let pod = self.pods.get(&ordinal);
         match pod.map(|pod| (pod.object.template.as_str(), &pod.comparison)) {
-            Some(("image-old", _)) => Comparison::Unsupported,
             Some(("image-deaf", _) | (_, None)) | None => Comparison::NotAsked,
             Some(("image-mute", _)) => unknown(),
             Some((_, Some((_, result)))) => result.clone(),

@@ -63,7 +63,7 @@ impl Model {
     /// Returns the report of the disk at this ordinal, if a recovery has ended its lineage.
     pub(crate) fn old_disk(&self, ordinal: u32) -> Option<&Identity> {
         let report = &self.copy_at(ordinal)?.report;
-        report.moved.is_none().then_some(report)
+        report.moved_from.is_none().then_some(report)
     }
 
     /// Returns the leader that an old member follows. A majority of them goes on by itself.
@@ -114,7 +114,10 @@ impl Model {
         let before = self.clone();
         for (other, claim) in self.claims.iter_mut().filter(|(_, it)| it.copy.is_none()) {
             claim.copy = before.copy_of(*other);
-            claim.copy.iter_mut().for_each(|it| it.report.moved = None);
+            claim
+                .copy
+                .iter_mut()
+                .for_each(|it| it.report.moved_from = None);
         }
         self.recover(id, ordinal);
         self.raft.ended.push(ended);

@@ -86,8 +86,6 @@ impl Model {
             place: (pod.and_then(|pod| pod.machine))
                 .filter(|it| self.topology.is_some() && self.machines[*it].power != Power::Deleted)
                 .map(|it| self.place(it)),
-            is_barred: (pod.and_then(|pod| pod.machine))
-                .is_some_and(|it| self.machines[it].is_tainted),
             claim: claim.map(|claim| claim.object.clone()),
             machine,
             is_cordoned: self.is_cordoned(ordinal),
@@ -99,7 +97,9 @@ impl Model {
                         .identity
                         .map(|identity| self.report(ordinal, identity, members)),
                 }),
-            can_reset: responds && !self.refuses_operator && !self.restores.has_old_members,
+            has_reported: responds && !self.refuses_operator,
+            is_too_old: responds
+                && pod.is_some_and(|it| self.old_templates.contains(&it.object.template)),
             refuses_operator: responds && self.refuses_operator,
             certificate_expires: pod
                 .filter(|pod| responds && self.expired_templates.contains(&pod.object.template))
@@ -118,7 +118,6 @@ impl Model {
         }
         let raft = &self.raft;
         let is_own = raft.cluster_id == Some(cluster_id);
-        let template = self.pods.get(&ordinal).map(|pod| &pod.object.template);
         let (heard, term) = raft.members.get(&id).map(|it| it.heard).unwrap_or_default();
         let is_diverged = self.flaw(ordinal) == Some(Flaw::Diverged);
         Identity {
@@ -127,7 +126,6 @@ impl Model {
             member_id: id,
             open: raft.open && is_own && !raft.is_importing(),
             import: raft.import.filter(|_| is_own),
-            can_import_and_recover: template.is_none_or(|it| !self.old_templates.contains(it)),
             auth: raft.auth.clone(),
             ended: raft.ended.clone(),
             revision: 7,
@@ -153,7 +151,7 @@ impl Model {
                 ..LedgerExport::default()
             },
             last_entry: (term, heard.as_second().unsigned_abs()),
-            moved: None,
+            moved_from: None,
             comparison: self.comparison(ordinal),
             shedding: None,
             alarms: self.alarms(),

@@ -28,7 +28,7 @@ impl Model {
             ) && pod
                 .machine
                 .is_some_and(|it| self.machines[it].power == Power::Up);
-            if is_named && runs && !self.restores.has_old_members {
+            if is_named && runs {
                 self.require(
                     (claim.identity).is_none_or(|(id, _)| Some(id) != self.raft.cluster_id),
                     "a member only erases data that a restore has given up",

@@ -19,8 +19,8 @@ pub struct Restores {
     pub is_damaged: bool,
     /// The backup can be read, but takes no writes.
     pub is_read_only: bool,
-    /// The nodes cannot erase their own data, and the backup's pod knows no receipts.
-    pub has_old_members: bool,
+    /// The backup's pod runs 0.11.0, which only takes an order when it starts.
+    pub has_old_backup: bool,
     /// Each pass over all data takes this much longer.
     pub time_for_data: Duration,
     /// The number of writes that clients were told to be durable.
@@ -192,7 +192,7 @@ impl Model {
     /// Returns why the new pod that an order needs cannot be created. It is admitted like a member's.
     fn why_backup_refused(&self) -> Option<&'static str> {
         let order = self.notes.restore.as_ref()?.order.as_ref()?;
-        let needs_pod = (order.stores_last_write || self.restores.has_old_members)
+        let needs_pod = (order.stores_last_write || self.restores.has_old_backup)
             && self.restores.report.iter().all(|it| it.id != order.id);
         self.why_successor_refused().filter(|_| needs_pod)
     }
@@ -208,7 +208,7 @@ impl Model {
             return;
         };
         let key = &note.request.key;
-        let prepares = !order.stores_last_write && !restores.has_old_members;
+        let prepares = !order.stores_last_write;
         restores.report.take_if(|report| report.id != order.id);
         let report = restores.report.get_or_insert_with(|| {
             restores.pod_started = self.now;
@@ -218,8 +218,7 @@ impl Model {
                 ..Report::default()
             }
         });
-        let receipt =
-            (note.receipt_for_pod()).filter(|_| !restores.is_damaged && !restores.has_old_members);
+        let receipt = (note.receipt_for_pod()).filter(|_| !restores.is_damaged);
         let pass = |is_spared: bool| (PASS_TIME + restores.time_for_data) * u32::from(!is_spared);
         let proven_at = restores.pod_started + pass(receipt.is_some());
         let compared_at = proven_at + pass(receipt.is_some_and(|it| it.contains(COMPARED)));

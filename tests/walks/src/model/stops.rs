@@ -49,13 +49,13 @@ impl Model {
             && (is_down || able.count() > self.spec.replicas as usize / 2)
     }
 
-    /// The backup of old members only gets an order with a new pod.
+    /// A backup of 0.11.0 only gets an order with a new pod.
     fn check_backup_order(&self, note: &Note) {
         let is_new = note.order.is_some()
             && !self.is_restoring()
             && (self.notes.restore.iter()).all(|it| it.request.key != note.request.key);
         self.require(
-            !(is_new && self.restores.has_old_members) || self.may_expect_admission(),
+            !(is_new && self.restores.has_old_backup) || self.may_expect_admission(),
             "a restore stops no working backup that could not return",
         );
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use raftery_plan::{Admission, Step, plan_with_admission};
+use raftery_plan::{Admission, Step};
 
 use super::Walk;
 use crate::model::{Model, Policies, Scarcity, Topology, commands_in};
@@ -34,7 +34,7 @@ impl Walk<'_> {
         });
         model.run(60);
         model.pull_time = Duration::from_secs([1, 1, 20][rng.usize(..3)]);
-        model.restores.has_old_members = rng.u8(..4) == 0;
+        model.restores.has_old_backup = rng.u8(..4) == 0;
         let (rarity, mut has_moved) = ([150, 300, 600][rng.usize(..3)], false);
         for _ in 0..ROUNDS {
             for _ in 0..STEPS_OF_ROUND {
@@ -158,7 +158,7 @@ impl Walk<'_> {
             return;
         }
         let (observed, notes) = (model.observe(), model.notes.clone());
-        let unrefused = plan_with_admission(&model.spec, &observed, &admission, notes, model.now);
+        let unrefused = raftery_plan::plan(&model.spec, &observed, &admission, notes, model.now);
         let repairs = matches!(unrefused.step, Some(Step::DeletePod { .. }))
             && unrefused.summary.contains("not work with its template");
         model.require(

@@ -10,7 +10,7 @@ use crate::model::{Model, Power, Scarcity, printed};
 pub(super) struct Restorer {
     rng: fastrand::Rng,
     is_active: bool,
-    has_old_members: bool,
+    has_old_backup: bool,
     /// Each value that the annotation has had. Git may have any of them.
     values: Vec<String>,
 }
@@ -20,7 +20,7 @@ impl Restorer {
         Self {
             rng: fastrand::Rng::with_seed(seed.rotate_left(16)),
             is_active: [0, 4, 6, 8].contains(&(seed % 11)),
-            has_old_members: seed % 11 == 4,
+            has_old_backup: seed % 11 == 4,
             values: Vec::new(),
         }
     }
@@ -31,14 +31,14 @@ impl Walk<'_> {
         let Restorer {
             rng,
             is_active: true,
-            has_old_members,
+            has_old_backup,
             values,
         } = &mut self.restorer
         else {
             return;
         };
         let model = &mut self.model;
-        model.restores.has_old_members = *has_old_members;
+        model.restores.has_old_backup = *has_old_backup;
         if !model.is_restoring() {
             model.scarcity = Scarcity::default();
         }
@@ -85,8 +85,7 @@ impl Walk<'_> {
             (112..140, _)
                 if model.restores.attempt.is_some()
                     && model.raft.is_importing()
-                    && model.raft.leader.is_some()
-                    && !*has_old_members =>
+                    && model.raft.leader.is_some() =>
             {
                 (0..=model.spec.replicas / 2).for_each(|ordinal| model.empty_disk(ordinal));
             }

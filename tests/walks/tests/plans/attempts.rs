@@ -195,18 +195,14 @@ fn a_member_that_could_not_return_is_not_restarted() {
 }
 
 #[test]
-fn sole_and_old_members_continue_on_a_new_volume() {
-    let mut old = Model::founded(3);
-    old.restores.has_old_members = true;
-    for (model, voters) in [(Model::new(1), 1), (old, 2)] {
-        let mut model = with_voters(restoring(model), voters);
-        power(&mut model, 0, Power::Down);
-        assert_eq!(steps(&mut model, 200), "");
-        let advice = model.plan().advice.unwrap();
-        let command = "`kubectl delete pvc/data-demo-0 pod/demo-0 --force -n default`";
-        assert!(advice.contains(command), "{advice}");
-        model.delete_claim(0);
-        model.pods.remove(&0);
-        finish(&mut model);
-    }
+fn a_sole_member_continues_on_a_new_volume() {
+    let mut model = with_voters(restoring(Model::new(1)), 1);
+    power(&mut model, 0, Power::Down);
+    assert_eq!(steps(&mut model, 200), "");
+    let advice = model.plan().advice.unwrap();
+    let command = "`kubectl delete pvc/data-demo-0 pod/demo-0 --force -n default`";
+    assert!(advice.contains(command), "{advice}");
+    model.delete_claim(0);
+    model.pods.remove(&0);
+    finish(&mut model);
 }

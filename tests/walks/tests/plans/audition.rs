@@ -30,7 +30,6 @@ fn only_a_missing_answer_delays_a_rollout() {
         (1, "image-good", None, false),
         (2, "image-good", Some(true), false),
         (3, "image-good", Some(true), false),
-        (3, "image-old", Some(false), false),
         (3, "image-mute", Some(false), true),
         (3, "image-deaf", Some(false), true),
     ] {

@@ -19,13 +19,6 @@ const fn failing(revision: i64) -> Backup {
     }
 }
 
-const fn old(revision: i64) -> Backup {
-    Backup {
-        can_flush: false,
-        ..current(revision)
-    }
-}
-
 /// Stops a cluster whose backup is `before` until the second `at`, and then `after`. Returns for how
 /// many seconds the members were kept, the outcome, and whether the backup's pod stays.
 fn stop(mut model: Model, before: Backup, at: u32, after: Backup) -> (u32, Option<Outcome>, bool) {
@@ -54,7 +47,6 @@ fn a_stop_records_whether_the_backup_is_complete() {
         (current(5), 4, current(7), 4, Complete, false),
         (failing(5), 20, current(7), 20, Complete, false),
         (current(5), 100, failing(7), 30, Complete, false),
-        (old(5), 10, old(7), 10, Complete, false),
         (failing(5), 0, failing(5), 30, Incomplete, true),
         (absent, 0, absent, 30, Incomplete, false),
         (
@@ -73,7 +65,6 @@ fn a_stop_records_whether_the_backup_is_complete() {
             Unconfirmed(Doubt::LateWrites),
             false,
         ),
-        (old(5), 0, old(5), 30, Unconfirmed(Doubt::OldPod), false),
     ] {
         let found = stop(model.clone(), before, at, after);
         assert_eq!(found, (kept, Some(outcome), stays), "{before:?} {after:?}");

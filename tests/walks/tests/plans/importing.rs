@@ -78,13 +78,3 @@ fn a_copy_of_an_importing_cluster_keeps_importing() {
     assert_eq!(steps(&mut model, 100), format!("Recover {rejoin} {rejoin}"));
     assert_eq!(model.plan().summary, "importing revision 7");
 }
-
-#[test]
-fn members_that_cannot_import_do_not_start_empty() {
-    let mut model = Model::new(3);
-    model.spec.awaits_import = true;
-    model.old_templates.insert("t1".to_owned());
-    model.run(200);
-    assert!(!model.raft.open && !model.notes.founded);
-    assert_stalled(&model, Obstacle::ClusterConflict, "0.5.0", "spec.version");
-}

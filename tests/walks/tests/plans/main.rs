@@ -16,6 +16,7 @@ mod importing;
 mod incidents;
 mod levers;
 mod moved;
+mod old_members;
 mod placement;
 mod quarantine;
 mod quotas;
@@ -28,7 +29,6 @@ mod slots;
 mod slow;
 mod split;
 mod spread;
-mod takeover;
 mod users;
 mod volumes;
 
@@ -62,7 +62,7 @@ fn run_until(model: &mut Model, kind: &str) -> Plan {
 fn plan_with(model: &Model, change: impl FnOnce(&mut Observed)) -> Plan {
     let mut observed = model.observe();
     change(&mut observed);
-    raftery_plan::plan(&model.spec, &observed, model.notes.clone(), model.now)
+    model.plan_for(&observed)
 }
 
 fn identity(observed: &mut Observed, ordinal: u32) -> &mut raftery_plan::Identity {

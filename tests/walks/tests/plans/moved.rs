@@ -69,18 +69,6 @@ fn no_second_copy_continues_after_the_first_has_served() {
 }
 
 #[test]
-fn members_that_cannot_continue_elsewhere_ask_for_an_upgrade() {
-    let mut model = restored();
-    run_until(&mut model, "Recover");
-    let plan = plan_with(&model, |observed| {
-        identity(observed, 0).moved.as_mut().unwrap().is_held = false;
-    });
-    assert_eq!(plan.stalled, Some(Obstacle::ClusterConflict));
-    assert!(plan.step.is_none() && plan.summary.contains("origin"));
-    assert!(plan.advice.unwrap().contains("spec.version"));
-}
-
-#[test]
 fn exchanged_volumes_are_no_move() {
     let mut model = restored();
     run_until(&mut model, "Recover");

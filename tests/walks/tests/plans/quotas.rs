@@ -53,7 +53,7 @@ fn the_rules_are_sent_whenever_they_differ() {
         (Some(none), Some(report(old)), same, Plan::Configure),
         (None, Some(report(old)), same, Plan::Invalid),
         (Some(new), None, leaderless, Plan::NoLeader),
-        (Some(new), None, same, Plan::OldLeader),
+        (Some(new), None, same, Plan::AwaitVersion),
         (Some(new), Some(Report::default()), same, Plan::AwaitVersion),
         (Some(new), Some(report(none)), same, Plan::Configure),
         (Some(new), Some(report(old)), healing, Plan::Configure),
@@ -101,7 +101,7 @@ fn only_the_opening_waits_for_rules_and_only_briefly() {
         for plan in [Plan::Configure, Plan::AwaitVersion] {
             assert_eq!(step_with(&model, plan), None);
         }
-        for plan in [Plan::Applied, Plan::Unused, Plan::OldLeader, Plan::Invalid] {
+        for plan in [Plan::Applied, Plan::Unused, Plan::Invalid] {
             assert_eq!(step_with(&model, plan), Some(last));
         }
         model.pass(30);

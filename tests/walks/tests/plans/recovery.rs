@@ -280,19 +280,6 @@ fn a_request_must_name_a_survivor_and_its_lineage() {
 }
 
 #[test]
-fn an_old_survivor_is_upgraded_without_a_quorum() {
-    let mut model = lost();
-    model.old_templates.insert("t1".to_owned());
-    model.ask_for_recovery(2);
-    assert_declined(&mut model, "spec.version");
-    model.set_template("t2");
-    assert_eq!(steps(&mut model, 60), "DeletePod");
-    model.ask_for_recovery(2);
-    model.run(400);
-    assert_steady(&model);
-}
-
-#[test]
 fn one_node_cannot_declare_the_lineage_ended() {
     let model = Model::founded(3);
     let plan = plan_with(&model, |observed| {

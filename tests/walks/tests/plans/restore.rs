@@ -87,14 +87,11 @@ fn lockout(model: &mut Model) -> i64 {
 }
 
 #[test]
-fn only_an_old_pod_reads_all_data_behind_the_fence() {
-    for (is_old, passes) in [(false, 0), (true, 2)] {
-        let mut model = Model::founded(3);
-        model.restores.has_old_members = is_old;
-        model.restores.time_for_data = Duration::from_secs(100);
-        model.ask_for_restore("id=1");
-        assert_eq!(lockout(&mut model) / 100, passes);
-    }
+fn no_pod_reads_all_data_behind_the_fence() {
+    let mut model = Model::founded(3);
+    model.restores.time_for_data = Duration::from_secs(100);
+    model.ask_for_restore("id=1");
+    assert!(lockout(&mut model) < 100);
 }
 
 #[test]
@@ -308,7 +305,7 @@ fn assert_refused_at_once(mut model: Model, cause: &str) {
 }
 
 #[test]
-fn only_old_members_need_new_volumes() {
+fn only_members_that_are_down_need_new_volumes() {
     let fill_quota: fn(&mut Model) = |model| model.scarcity.claims = Some(1);
     for (shortage, cause) in [
         (fill_quota, "ResourceQuota team"),
@@ -317,12 +314,13 @@ fn only_old_members_need_new_volumes() {
     ] {
         let mut model = Model::founded(3);
         shortage(&mut model);
-        let (before, mut old) = (claims(&model), model.clone());
+        let (before, mut down) = (claims(&model), model.clone());
         model.ask_for_restore("id=1");
         assert_serves(&mut model, 1);
         assert_eq!((claims(&model), model.notes.reset), (before, None));
-        old.restores.has_old_members = true;
-        assert_refused_at_once(old, cause);
+        (0..3).for_each(|ordinal| down.freeze(ordinal));
+        down.run(60);
+        assert_refused_at_once(down, cause);
     }
 }
 
@@ -392,20 +390,19 @@ fn an_exceeded_pod_quota_does_not_cost_the_backup_pod() {
 #[test]
 fn a_shortage_behind_the_fence_admits_clients_again() {
     let mut model = Model::founded(3);
-    model.restores.has_old_members = true;
     model.ask_for_restore("id=1");
     run_to(&mut model, Phase::Storing);
-    retire_class(&mut model);
+    model.scarcity.pods = Some(1);
     run_to(&mut model, Phase::Refused);
+    model.scarcity.pods = None;
     assert_serves(&mut model, 0);
 }
 
 #[test]
 fn an_absent_member_joins_the_restored_cluster_later() {
-    for (absent, has_old_members) in [(0, false), (2, false), (0, true)] {
+    for absent in [0, 2] {
         let mut model = Model::founded(3);
         model.machines.truncate(3);
-        model.restores.has_old_members = has_old_members;
         model.set_power(absent, Power::Down);
         let before = claims(&model);
         for options in ["id=1", "id=2"] {
@@ -414,12 +411,12 @@ fn an_absent_member_joins_the_restored_cluster_later() {
             model.run(20);
             assert_eq!(model.endpoints().len(), 2);
         }
-        assert_eq!((0..3).any(|at| model.has_old_data(at)), !has_old_members);
+        assert!((0..3).any(|at| model.has_old_data(at)));
         model.notes = Notes::default();
         model.run(5);
         model.set_power(absent, Power::Up);
         assert_serves(&mut model, 2);
-        assert_eq!(claims(&model) == before, !has_old_members);
+        assert_eq!(claims(&model), before);
     }
 }
 
@@ -454,19 +451,6 @@ fn damaged_and_quarantined_members_are_restored() {
             run_to(&mut model, Phase::Done);
             assert_serves(&mut model, 1);
         }
-    }
-}
-
-/// Its notes are those of a restore of old members: they have no order, and list all claims.
-#[test]
-fn a_restore_of_an_older_operator_finishes() {
-    for phase in [Phase::Storing, Phase::Replacing, Phase::Restoring] {
-        let mut model = Model::founded(3);
-        model.restores.has_old_members = true;
-        model.ask_for_restore("id=1");
-        run_to(&mut model, phase);
-        model.restores.has_old_members = false;
-        assert_serves(&mut model, 1);
     }
 }
 

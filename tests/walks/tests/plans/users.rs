@@ -31,7 +31,7 @@ fn the_users_are_declared_whenever_the_digest_differs() {
         ..declared("")
     };
     let cases: [(_, Change, _); 17] = [
-        (None, same, Plan::OldMembers),
+        (None, same, Plan::AwaitVersion),
         (Some(AuthReport::default()), same, Plan::Declare),
         (Some(declared("s1-p1")), same, Plan::Declared),
         (Some(declared("s1-p0")), same, Plan::Declare),
@@ -78,7 +78,7 @@ fn a_new_cluster_gets_its_users_before_any_client() {
         let mut model = Model::new(3);
         (model.spec.users, model.spec.awaits_import) = (Some(Vec::new()), last != "Open");
         assert!(steps(&mut model, 200).ends_with("MarkFounded"));
-        assert_stalled(&model, Obstacle::NoProgress, "spec.auth", "0.6.0");
+        assert_stalled(&model, Obstacle::NoProgress, "spec.auth", "describe");
         model.raft.auth = Some(AuthReport::default());
         assert_eq!(steps(&mut model, 10), "");
         model.raft.auth = Some(declared("s1-p1"));

@@ -95,11 +95,6 @@ async fn members_and_operator_return_to_the_release() -> Outcome {
 async fn upgrade(demo: &RaftCluster, held: u32) -> Result<()> {
     let members = member_runs(demo).await?;
     upgrade_operator().await?;
-    // Only versions above 10 have a trial by default. Members of these releases ignore the option.
-    if held < ClusterVersion::STAGES.0 {
-        demo.patch(&json!({ "options": { "upgradeDelay": "7d" } }))
-            .await?;
-    }
     reconcile(demo).await?;
     ensure!(
         member_runs(demo).await? == members,

@@ -15,7 +15,7 @@ use crate::clusters::{self, VERSION, pod_runs};
 use crate::released::{install_release, raise_version, upgrade_operator};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a development cluster without the chart: CASE=backup-upgrade make soak"]
+#[ignore = "needs a development cluster without the chart: CASE=backup-upgrade-63ef9bf make soak"]
 async fn a_backup_continues_through_an_upgrade() -> Outcome {
     let sandbox = Sandbox::new("e2e-backup-upgrade").await?;
     let kube = &sandbox.kube;
@@ -64,9 +64,8 @@ async fn a_backup_continues_through_an_upgrade() -> Outcome {
         assert_eq!(after.backup[field], before.backup[field], "{field}");
     }
 
-    // The image of 0.12.0 lacks the default restore. Earlier releases cannot run on this backup.
-    let pinned = Some(&*before.version).filter(|it| *it == "0.12.0");
-    for version in pinned.into_iter().chain([VERSION]) {
+    // The image of 0.12.0 lacks the default restore.
+    for version in [&*before.version, VERSION] {
         destroy(&demo).await?;
         spec["version"] = json!(version);
         clusters::apply(kube, "demo", &spec).await?;

@@ -14,8 +14,8 @@ use crate::clusters::VERSION;
 /// Size of each cluster.
 pub(super) const MEMBERS: usize = 3;
 const CATCHING_UP: Duration = Duration::from_millis(500);
-/// The first one with users.
-const CLUSTER_VERSION: u32 = 4;
+/// The lowest one at which the operator supports the members.
+const CLUSTER_VERSION: u32 = 10;
 
 #[derive(Clone)]
 pub(super) struct Cluster {

@@ -43,7 +43,9 @@ async fn a_good_image_reaches_all_clusters_in_turn() -> Outcome {
     let mut fleet = start(&plane, FEW).await?;
     limit_rollouts(&mut fleet).await?;
     let began = Instant::now();
-    fleet.patch_all(&json!({ "image": IMAGE })).await?;
+    fleet
+        .patch_all(&json!({ "image": IMAGE, "version": VERSION }))
+        .await?;
     let has_begun = |_: &Statuses| {
         ensure!(!touched(&fleet, began).is_empty(), "no pod is new");
         Ok(())
@@ -110,7 +112,9 @@ async fn fail_by_command(plane: &ControlPlane, fleet: &Fleet) -> Result<usize> {
 async fn fail_by_operator(fleet: &mut Fleet) -> Result<usize> {
     limit_rollouts(fleet).await?;
     let began = Instant::now();
-    fleet.patch_all(&json!({ "image": BAD_IMAGE })).await?;
+    fleet
+        .patch_all(&json!({ "image": BAD_IMAGE, "version": VERSION }))
+        .await?;
     fleet
         .wait_until("three have failed, and the others wait", check_stopped)
         .await?;
@@ -132,7 +136,9 @@ async fn fail_by_operator(fleet: &mut Fleet) -> Result<usize> {
         .await?;
 
     // The undo reaches the failed clusters first. Their slots must not go to those that it reaches last.
-    fleet.patch_all(&json!({ "image": null })).await?;
+    fleet
+        .patch_all(&json!({ "image": null, "version": null }))
+        .await?;
     fleet.wait_until_steady().await?;
     Ok(touched(fleet, began).len())
 }
