@@ -139,7 +139,7 @@ options! {
         runtime_threads: NonZeroU8 = "COUNT",
         /// Trial period after an upgrade: a duration, or never. The cluster keeps its cluster version, so that the
         /// upgrade can be rolled back, until each member has run the new release for this long. `raftery upgrade
-        /// --finalize` ends the trial early [default: 24h, but only for cluster versions above 10].
+        /// --finalize` ends the trial early. No trial holds a cluster version up to 10 [default: 24h].
         upgrade_delay: UpgradeDelay = "TIME",
     }
     ADDRESSES {

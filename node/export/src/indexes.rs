@@ -22,8 +22,6 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(10);
 const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Name of the TTL index by which releases before 0.3 let the documents of all clusters expire.
 const LEGACY_INDEX_NAME: &str = "retention";
-/// A lineage counts as running if it has a document of at most this age.
-const RUNNING_AGE_MAX: Duration = Duration::from_mins(10);
 
 /// The task that keeps the indexes. Dropping this ends it.
 #[derive(Debug)]
@@ -36,11 +34,7 @@ impl IndexKeeper {
     pub(crate) async fn start(archive: Archive, retention: Option<Duration>) -> Self {
         let (sender, mut warning) = watch::channel(None);
         let mut task = JoinSet::new();
-        let checker = Checker {
-            archive,
-            retention,
-            dropped_in: Vec::new(),
-        };
+        let checker = Checker { archive, retention };
         task.spawn(checker.run(sender));
         // If the check takes longer, the task reports that itself.
         let _ = tokio::time::timeout(FIRST_CHECK_TIMEOUT, warning.changed()).await;
@@ -58,12 +52,10 @@ impl IndexKeeper {
 struct Checker {
     archive: Archive,
     retention: Option<Duration>,
-    /// The collections whose legacy index this task has dropped. If it returns, somebody needs it.
-    dropped_in: Vec<&'static str>,
 }
 
 impl Checker {
-    async fn run(mut self, warning: watch::Sender<Option<String>>) {
+    async fn run(self, warning: watch::Sender<Option<String>>) {
         let mut interval = CHECK_INTERVAL;
         loop {
             // No timeout: a build goes on without its client, and each retry would add another.
@@ -87,7 +79,7 @@ impl Checker {
     }
 
     /// Returns the first warning, and whether an operation has failed.
-    async fn check_all(&mut self) -> (Option<String>, bool) {
+    async fn check_all(&self) -> (Option<String>, bool) {
         let (mut first, mut has_failed) = (None, false);
         for collection in COLLECTIONS {
             let warning = self.check(collection).await.unwrap_or_else(|error| {
@@ -103,20 +95,12 @@ impl Checker {
         (first, has_failed)
     }
 
-    async fn check(&mut self, collection: &'static str) -> Result<Option<String>, ExportError> {
+    async fn check(&self, collection: &'static str) -> Result<Option<String>, ExportError> {
         let mut indexes = self.archive.list_indexes(collection).await?;
         let legacy = indexes.iter().find(|index| index.name == LEGACY_INDEX_NAME);
         if let Some(lifetime) = legacy.and_then(StoredIndex::lifetime)
             && EXPIRING_COLLECTIONS.contains(&collection)
         {
-            if self.dropped_in.contains(&collection) || self.has_old_neighbour(collection).await? {
-                return Ok(Some(format!(
-                    "a cluster older than 0.3 shares the database, and its index \
-                     {LEGACY_INDEX_NAME} deletes the documents of all clusters after {} s; upgrade \
-                     that cluster, or give it a database of its own",
-                    lifetime.as_secs()
-                )));
-            }
             self.drop_legacy_index(collection, lifetime).await?;
             indexes.retain(|index| index.name != LEGACY_INDEX_NAME);
         }
@@ -134,38 +118,25 @@ impl Checker {
         }))
     }
 
-    /// Returns whether another cluster runs that has no record. It is of a release that would
-    /// create the legacy index again.
-    async fn has_old_neighbour(&self, collection: &str) -> Result<bool, ExportError> {
-        if self.archive.is_exclusive() {
-            return Ok(false);
-        }
-        let target = self.archive.collection(collection);
-        let recent = doc! { "at": { "$gte": time_before(RUNNING_AGE_MAX) } };
-        let running = self.archive.run(target.distinct("_id.lineage", recent));
-        for lineage in running.await?.iter().filter_map(Bson::as_str) {
-            if lineage != self.archive.lineage()
-                && self.archive.read_record(lineage).await?.is_none()
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     async fn drop_legacy_index(
-        &mut self,
+        &self,
         collection: &'static str,
         lifetime: Duration,
     ) -> Result<(), ExportError> {
         let archive = &self.archive;
         // Without the index, only the record tells that these documents have expired.
         let expired = time_before(lifetime);
-        archive.record_expiry(archive.lineage(), expired).await?;
         let target = archive.collection(collection);
+        let stored = archive.run(target.distinct("_id.lineage", doc! {})).await?;
+        for lineage in stored
+            .iter()
+            .filter_map(Bson::as_str)
+            .chain([archive.lineage()])
+        {
+            archive.record_expiry(lineage, expired).await?;
+        }
         archive.run(target.drop_index(LEGACY_INDEX_NAME)).await?;
         tracing::info!(collection, "dropped the TTL index of an earlier release");
-        self.dropped_in.push(collection);
         Ok(())
     }
 

@@ -1,7 +1,5 @@
 //! Opens a snapshot that may be packed with gzip, zip or zstd. Its contents show the format, not its name.
 
-mod zip;
-
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
@@ -9,9 +7,12 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
 use raftery_etcd_file::{EtcdFile, FileError};
+use zip::ZipArchive;
+use zip::result::ZipError;
 
 /// Twice the largest store that is measured.
 const UNPACKED_BYTES_MAX: u64 = 64 << 30;
+const ZIP_ENTRIES_MAX: usize = 1_000;
 const PART_BYTES: u64 = 1 << 20;
 /// A database of bbolt has this number after the header of its first page.
 const MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
@@ -81,16 +82,20 @@ impl Unpacker {
         let total = file.metadata().map_err(UnpackError::Packing)?.len();
         let mut start = [0; 4];
         file.read_at(&mut start, 0).map_err(UnpackError::Packing)?;
+        let mut archive;
         let contents: Box<dyn Read> = match start {
             [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(&file)),
             // pzstd begins with a skippable frame.
             [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
                 Box::new(zstd::Decoder::new(&file).map_err(UnpackError::Packing)?)
             }
-            [b'P', b'K', 3, 4] => match &snapshots_in(&file).map_err(UnpackError::Packing)?[..] {
-                [only] => Box::new(only.open(&file).map_err(UnpackError::Packing)?),
-                all => return Err(UnpackError::Snapshots(all.len())),
-            },
+            [b'P', b'K', 3, 4] => {
+                archive = ZipArchive::new(&file).map_err(unreadable)?;
+                match snapshots_in(&mut archive)?[..] {
+                    [only] => Box::new(archive.by_index(only).map_err(unreadable)?),
+                    ref all => return Err(UnpackError::Snapshots(all.len())),
+                }
+            }
             _ => return Err(refusal.into()),
         };
         let report = || on_progress((&file).stream_position().unwrap_or(0), total);
@@ -139,14 +144,26 @@ impl Unpacker {
 }
 
 /// The archives of k3s hold only the snapshot, under any name. Those of RKE also hold the state of the cluster.
-fn snapshots_in(archive: &File) -> io::Result<Vec<zip::Entry>> {
+fn snapshots_in(archive: &mut ZipArchive<&File>) -> Result<Vec<usize>, UnpackError> {
+    if archive.len() > ZIP_ENTRIES_MAX {
+        let cause = format!("the ZIP archive has more than {ZIP_ENTRIES_MAX} files");
+        return Err(UnpackError::Packing(io::Error::other(cause)));
+    }
     let mut snapshots = Vec::new();
-    for entry in zip::entries(archive)? {
-        let mut start = Vec::new();
-        (entry.open(archive)?.take(MAGIC_END as u64)).read_to_end(&mut start)?;
-        snapshots.extend(is_database(&start).then_some(entry));
+    for index in 0..archive.len() {
+        let (entry, mut start) = (archive.by_index(index).map_err(unreadable)?, Vec::new());
+        let read = entry.take(MAGIC_END as u64).read_to_end(&mut start);
+        read.map_err(UnpackError::Packing)?;
+        snapshots.extend(is_database(&start).then_some(index));
     }
     Ok(snapshots)
+}
+
+fn unreadable(error: ZipError) -> UnpackError {
+    UnpackError::Packing(match error {
+        ZipError::InvalidArchive(_) => io::Error::other("the ZIP archive is truncated or damaged"),
+        other => other.into(),
+    })
 }
 
 fn is_database(start: &[u8]) -> bool {

@@ -4,8 +4,8 @@ use mongodb::bson::doc;
 use raftery_export::{Archive, Exporter, REWARDS_COLLECTION};
 
 use super::{
-    Duration, HOUR, LINEAGE, MongodbServer, OTHER_LINEAGE, TestLoop, assert_stored_once,
-    collection, rows, rows_of_age, run,
+    Duration, LINEAGE, MongodbServer, OTHER_LINEAGE, TestLoop, assert_stored_once, collection,
+    rows, rows_of_age, run,
 };
 
 async fn create_ttl_index(server: &MongodbServer, name: &str) {
@@ -45,25 +45,15 @@ async fn assert_indexes(server: &MongodbServer, on_time: &str) {
 
 #[tokio::test]
 #[ignore = "needs MongoDB; `make test` runs it"]
-async fn an_old_ttl_index_stays_until_its_cluster_is_upgraded() {
+async fn an_old_ttl_index_is_dropped_and_its_expiry_recorded() {
     let server = MongodbServer::start().unwrap();
     create_ttl_index(&server, "retention").await;
     let old_cluster = Exporter::connect(&server.uri(), OTHER_LINEAGE, None).await;
     let fresh = rows_of_age(0, 2, Duration::ZERO);
     old_cluster.unwrap().export(&fresh).await.unwrap();
     let mut export = TestLoop::leading(&server.uri(), |_| {});
-    export_until_warning(&mut export, Some("older than 0.3")).await;
-
-    let mut upgraded = TestLoop::leading(&server.uri(), |settings| {
-        settings.lineage = OTHER_LINEAGE.to_owned();
-        settings.retention = Some(HOUR);
-    });
-    let later = rows_of_age(2, 3, Duration::ZERO);
-    upgraded.source.append_rows(later);
-    upgraded.until_exported(2).await;
-    assert_indexes(&server, "at").await;
-    export.lead_again().await;
     export_until_warning(&mut export, None).await;
+    assert_indexes(&server, "at").await;
     // What the index has deleted still counts as expired.
     let archive = Archive::connect(&server.uri(), OTHER_LINEAGE).await;
     let expiry = archive.unwrap().expiry(REWARDS_COLLECTION).await.unwrap();

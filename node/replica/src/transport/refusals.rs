@@ -62,10 +62,9 @@ pub(super) fn check_version(
 ) -> Result<(), String> {
     if highest < ClusterVersion::OLDEST_PEER.min(me.cluster_version_max) {
         return Err(format!(
-            "member {peer} runs a release before 0.11.0, which cannot form a cluster with member {}. Stop all members, and \
-             start all of them on release {VERSION}. To avoid that downtime, first upgrade every member to 0.12.0, \
-             including those that already run {VERSION}",
-            me.id
+            "member {peer} runs a release before 0.11.0, which cannot form a cluster with release {VERSION}. Stop all members, and \
+             start all of them on {VERSION}. To avoid that downtime, first upgrade every member to 0.12.0, \
+             including those that already run {VERSION}"
         ));
     }
     if highest < applied {

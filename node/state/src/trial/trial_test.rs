@@ -31,7 +31,8 @@ fn the_version_rises_when_every_member_has_run_its_period() {
         ("default", 10, [tried, tried, upgraded(11, 23, None)], None),
         ("default, over", 10, [tried; 3], Some(11)),
         ("default, up to 10", 7, [fresh; 3], Some(10)),
-        ("set", 7, [upgraded(11, 1, Some(2 * HOUR)); 3], None),
+        ("set", 10, [upgraded(11, 1, Some(2 * HOUR)); 3], None),
+        ("set, up to 10", 7, [upgraded(11, 1, NEVER); 3], Some(10)),
         (
             "set, over",
             7,
@@ -60,7 +61,7 @@ fn the_version_rises_when_every_member_has_run_its_period() {
             "from 0.1.0",
             1,
             [upgraded(11, 0, NEVER), new(NEVER), new(NEVER)],
-            None,
+            Some(10),
         ),
     ] {
         let raise_to = plan(current, members).raise_to;

@@ -383,7 +383,10 @@ impl Sample {
         let (_, page) =
             http::get(&format!("{}/ledger?limit={batches}", node.metrics_url())).await?;
         let page: Value = serde_json::from_str(&page)?;
-        let expected = Value::from(self.expected.ledger.clone());
+        // Releases up to 0.12.0 print this count under an old name, or under both.
+        let expected = Value::from(self.expected.ledger.clone()).to_string();
+        let expected: Value =
+            serde_json::from_str(&expected.replace("\"fillings\"", "\"disk_fills\""))?;
         ensure!(includes(&page["rows"], &expected), "the ledger differs");
         Ok(())
     }

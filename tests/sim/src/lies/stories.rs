@@ -81,7 +81,12 @@ impl Cluster<'_> {
             _ => self.promises.replaced[0],
         };
         let written = self.histories.last_acknowledged(newest);
-        let serves = self.recover()?;
+        let mut serves = self.recover()?;
+        // The restored member may be one of two voters, and be quarantined because it has led before the other called.
+        if !serves && story == Story::SoleMemberRightAfterGrowth && self.is_loss_reported() {
+            self.force_recovery()?;
+            serves = true;
+        }
         let is_kept = (self.histories).contains(self.promises.newest_response.1, written);
         // Two members that were rolled back in place may win the race against the third one's handshake.
         let may_lose = story == Story::PairBeforeReplacement && self.is_loss_reported();

@@ -8,13 +8,9 @@ use raftery_e2e::wait;
 use raftery_proto::authpb::permission::Type;
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::alarm_request::AlarmAction;
-use raftery_state::ClusterVersion;
 use tonic::Status;
 
-use super::{
-    CHEAP_HASHES, Caller, DENIED, INVALID_TOKEN, NO_USER, TIMEOUT, grant, put, range, refusal,
-    start,
-};
+use super::{Caller, DENIED, INVALID_TOKEN, NO_USER, TIMEOUT, grant, put, range, refusal, start};
 
 /// Returns the leader and a follower as anonymous callers, and the index of that follower.
 async fn leader_and_follower(cluster: &Cluster) -> Result<(Caller, Caller, usize)> {

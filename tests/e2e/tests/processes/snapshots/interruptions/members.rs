@@ -116,14 +116,12 @@ async fn an_import_through_the_log_continues_after_an_upgrade() -> Outcome {
     let (saved, mut cluster) = (Saved::new(2).await?, Cluster::with_default_segments(3)?);
     let trial = Trial::start(&saved, &mut cluster, true).await?;
     let has_records = Cell::new(false);
-    let old_member = async |request: StepRequest| match request.step {
-        Some(Step::Stage(_)) => Err(Status::invalid_argument(
-            "the source or the step is missing",
-        )),
+    let without_stages = async |request: StepRequest| match request.step {
+        Some(Step::Stage(_)) => Err(Status::unimplemented("the version is too low")),
         _ if has_records.get() => Err(Status::permission_denied("the test interrupts it")),
         _ => (trial.step(request).await).inspect(|now| has_records.set(now.newest.is_some())),
     };
-    assert!(trial.send(old_member).await.is_err() && has_records.get());
+    assert!(trial.send(without_stages).await.is_err() && has_records.get());
     cluster.nodes.iter_mut().try_for_each(Node::kill)?;
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
     trial
