@@ -65,6 +65,8 @@ pub(super) struct Volume {
     pub(super) quarantine: Option<Divergence>,
     /// The entries that the member knows to be committed. The disk may have fewer.
     pub(super) committed: History,
+    /// The most that it had committed before a start, which forgets the end of that.
+    pub(super) once_committed: History,
     /// Whether this volume stems from a restore.
     pub(super) was_restored: bool,
     /// What the volume that the last restore has replaced had committed.
@@ -175,6 +177,7 @@ impl Cluster<'_> {
             disk: Disk::create(self.rng.u64(..), id(at), log).map_err(disk_violation)?,
             quarantine: None,
             committed: History::default(),
+            once_committed: History::default(),
             was_restored: false,
             replaced: History::default(),
             is_copy: false,
@@ -202,6 +205,7 @@ impl Cluster<'_> {
         let Started {
             state, recovered, ..
         } = volume.disk.open().map_err(disk_violation)?;
+        volume.once_committed = (self.histories).longer(volume.once_committed, volume.committed);
         volume.committed = self.histories.up_to(volume.committed, recovered.applied);
         let (quarantine, hard_state) = (volume.quarantine, recovered.hard_state);
         let marks = Vec::from_iter(recovered.entries.iter().filter_map(Leadership::of));

@@ -267,7 +267,9 @@ impl Cluster<'_> {
         self.print(format_args!("{what}"));
         self.tally.count(Occurrence::QuarantineByOwnStatement);
         self.promises.has_quarantined = true;
-        let is_right = self.members[at].volume.was_restored && self.promises.has_forked;
+        let volume = &self.members[at].volume;
+        let is_right = (volume.was_restored && self.promises.has_forked)
+            || (self.histories).differ(volume.committed, volume.once_committed);
         require(is_right, NO_FALSE_QUARANTINE, || what.clone())?;
         require(!self.promises.must_stay_whole, ALL_RESTORED_RESUME, || what)
     }

@@ -240,12 +240,10 @@ fn remove_bitmap(base: &Path) -> Result<()> {
 #[tonic::async_trait]
 impl Import for Relay {
     async fn step(&self, request: Request<StepRequest>) -> Result<Response<Progress>, Status> {
-        // A sender uses the log only if the member is too old for stages.
+        // A sender uses the log only if the cluster takes no stages.
         let is_old = (self.is_last)(&Step::Records(Default::default()));
         if is_old && matches!(request.get_ref().step, Some(Step::Stage(_))) {
-            return Err(Status::invalid_argument(
-                "the source or the step is missing",
-            ));
+            return Err(Status::unimplemented("the cluster version is too low"));
         }
         let is_last = request.get_ref().step.as_ref().is_some_and(self.is_last);
         let response = self.member.clone().step(request.into_inner()).await?;
