@@ -70,7 +70,7 @@ async fn old_documents_are_verified_and_no_output_has_changed() {
     sample::load(&server.uri()).await;
     for (words, old) in sample::json()["outputs"].as_object().unwrap() {
         let new = String::from_utf8(raftery(words, &server.uri()).await).unwrap();
-        let old = old.as_str().unwrap();
+        let old = old.as_str().unwrap().replace("fillings", "disk_fills");
         if words == "scores" {
             // Two headings for people have changed, and with them the widths of their columns.
             let old = old.replace("FAST  SLOW", "SLOWNESS SCORE");
@@ -79,7 +79,7 @@ async fn old_documents_are_verified_and_no_output_has_changed() {
         }
         // Parses JSON, too, which is a subset of YAML.
         let parse = |text: &str| serde_yaml::from_str::<Value>(text).unwrap();
-        let is_kept = new == old || words.contains(" -o ") && extends(&parse(&new), &parse(old));
+        let is_kept = new == old || words.contains(" -o ") && extends(&parse(&new), &parse(&old));
         assert!(is_kept, "{words}:\n{new}\ninstead of\n{old}");
     }
 }

@@ -83,7 +83,7 @@ impl Cluster<'_> {
         let written = self.histories.last_acknowledged(newest);
         let mut serves = self.recover()?;
         // The restored member may be one of two voters, and be quarantined because it has led before the other called.
-        if !serves && story == Story::SoleMemberRightAfterGrowth && self.is_loss_reported() {
+        if story == Story::SoleMemberRightAfterGrowth && self.is_loss_reported() {
             self.force_recovery()?;
             serves = true;
         }
