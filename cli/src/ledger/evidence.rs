@@ -78,6 +78,45 @@ pub(crate) fn describe(reason: &Reason) -> String {
             "As the leader of term {term}, it was slow in {slow} of {}",
             count(windows.into(), "window")
         ),
+        Reason::PlannedStop { absent_ms } => {
+            format!("It announced its stop {} ago", millis(absent_ms))
+        }
+        Reason::PlannedRestart => "It started again after an announced stop".to_owned(),
+        Reason::CrashLoop {
+            restarts,
+            within_ms,
+        } => format!("It restarted {restarts} times within {}", millis(within_ms)),
+        Reason::PacketLoss { lossy, links } => {
+            format!("{lossy} of its {links} peer links lose packets")
+        }
+        Reason::CpuStarved {
+            delay_micros,
+            median_micros,
+        } => format!(
+            "Its timers fire {} late; those of the other members {}",
+            micros(delay_micros),
+            micros(median_micros)
+        ),
+        Reason::Paused { paused_ms } => {
+            format!("It lost its leadership in a pause of {}", millis(paused_ms))
+        }
+        Reason::DiskStalled { stalled_ms } => format!(
+            "It lost its leadership because its disk hung for {}",
+            millis(stalled_ms)
+        ),
+        Reason::CertificateRefused { .. } => {
+            "It or the leader refuses the other's certificate".to_owned()
+        }
+        Reason::PeerPortBlocked => {
+            "It connects to the leader, but nobody can connect to its peer URL".to_owned()
+        }
+        Reason::LinkDown { peer } => format!("It and member {peer} cannot reach each other"),
+        Reason::LinkLossy { peer } => format!("Its link to member {peer} loses packets"),
+        Reason::WrongClock { offset_ms } => format!(
+            "Its clock is {} {}",
+            millis(offset_ms.unsigned_abs()),
+            if offset_ms > 0 { "ahead" } else { "behind" }
+        ),
     }
 }
 

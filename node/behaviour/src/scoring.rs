@@ -13,16 +13,18 @@ use serde::{Deserialize, Serialize};
 pub struct Rules(pub u16);
 
 impl Rules {
-    /// The version of new batches.
-    pub const HIGHEST: Self = Self(1);
-    /// The number that the release e2a9e84 had for the same rules. It is part of the hashes of that
-    /// release's batches, so it stays in them, and the next version is 3.
-    pub const SUPPORTED_MAX: Self = Self(2);
+    /// The rules below cluster version 11. The release e2a9e84 had the number 2 for them, which is part of the hashes
+    /// of its batches.
+    pub const FIRST: Self = Self(1);
+    /// The rules that tell planned stops, links, pauses and other causes apart.
+    pub const CAUSES: Self = Self(3);
+    /// The highest version that this build supports.
+    pub const HIGHEST: Self = Self::CAUSES;
 
     /// Returns true if this build supports this version of the rules.
     #[must_use]
     pub fn is_supported(self) -> bool {
-        (1..=Self::SUPPORTED_MAX.0).contains(&self.0)
+        (1..=Self::HIGHEST.0).contains(&self.0)
     }
 }
 
@@ -205,8 +207,8 @@ mod tests {
 
     #[test]
     fn newer_rules_are_not_supported() {
-        let known = [0, 1, 2, 3].map(|number| Rules(number).is_supported());
-        assert_eq!(known, [false, true, true, false]);
+        let known = [0, 1, 2, 3, 4].map(|number| Rules(number).is_supported());
+        assert_eq!(known, [false, true, true, true, false]);
     }
 
     #[test]

@@ -116,6 +116,67 @@ pub enum Reason {
         /// Number of values.
         values: u32,
     },
+    /// The member has announced its stop, and has been absent for a short time. This and all later reasons need
+    /// [`Rules::CAUSES`](crate::Rules::CAUSES).
+    PlannedStop {
+        /// Time since the announcement, in milliseconds.
+        absent_ms: u64,
+    },
+    /// Its process started again after an announced stop.
+    PlannedRestart,
+    /// Its process has restarted too often.
+    CrashLoop {
+        /// Number of restarts.
+        restarts: u32,
+        /// Time since the first of them, in milliseconds.
+        within_ms: u64,
+    },
+    /// The member's links lose packets, and those between the other members don't.
+    PacketLoss {
+        /// Number of the member's links that lose packets.
+        lossy: u32,
+        /// Number of all links of the member.
+        links: u32,
+    },
+    /// The member's process gets far less CPU time than it needs.
+    CpuStarved {
+        /// How late its timers fire, in microseconds.
+        delay_micros: u64,
+        /// The same for the other members.
+        median_micros: u64,
+    },
+    /// The member lost its leadership because its process was paused.
+    Paused {
+        /// Length of the pause, as the member measured it, in milliseconds.
+        paused_ms: u64,
+    },
+    /// The member lost its leadership because a write to its disk hung.
+    DiskStalled {
+        /// Age of that write when the member stepped down, in milliseconds.
+        stalled_ms: u64,
+    },
+    /// The member is unreachable because it or the leader refuses the other's certificate.
+    CertificateRefused {
+        /// As in [`Reason::Unreachable`].
+        last_heard_ms: Option<u64>,
+    },
+    /// The member runs and connects to the leader, but no member can connect to it.
+    PeerPortBlocked,
+    /// Two members can't reach each other, although both reach a third one. Each of them gets this verdict.
+    LinkDown {
+        /// The member at the other end.
+        peer: MemberId,
+    },
+    /// The link between two members loses packets, and neither is at fault. Each of them gets this verdict.
+    LinkLossy {
+        /// The member at the other end.
+        peer: MemberId,
+    },
+    /// The member's wall clock differs from those of a majority.
+    WrongClock {
+        /// How far it is ahead, in milliseconds.
+        offset_ms: i64,
+    },
 }
 
 impl Reason {
@@ -141,6 +202,18 @@ impl Reason {
             Self::DiskFull { .. } => "disk_full",
             Self::JudgedByFollowers { .. } => "judged_by_followers",
             Self::ValuesRepaired { .. } => "values_repaired",
+            Self::PlannedStop { .. } => "planned_stop",
+            Self::PlannedRestart => "planned_restart",
+            Self::CrashLoop { .. } => "crash_loop",
+            Self::PacketLoss { .. } => "packet_loss",
+            Self::CpuStarved { .. } => "cpu_starved",
+            Self::Paused { .. } => "paused",
+            Self::DiskStalled { .. } => "disk_stalled",
+            Self::CertificateRefused { .. } => "certificate_refused",
+            Self::PeerPortBlocked => "peer_port_blocked",
+            Self::LinkDown { .. } => "link_down",
+            Self::LinkLossy { .. } => "link_lossy",
+            Self::WrongClock { .. } => "wrong_clock",
         }
     }
 
@@ -153,7 +226,11 @@ impl Reason {
             | Self::SlowDisk { .. }
             | Self::SlowAcknowledgements { .. }
             | Self::SlowLinks { .. }
-            | Self::FarBehind { .. } => true,
+            | Self::FarBehind { .. }
+            | Self::PacketLoss { .. }
+            | Self::CpuStarved { .. }
+            | Self::CertificateRefused { .. }
+            | Self::PeerPortBlocked => true,
             Self::AcknowledgedInTime { .. }
             | Self::Led
             | Self::NotMeasured
@@ -165,7 +242,15 @@ impl Reason {
             | Self::Repaired { .. }
             | Self::DiskFull { .. }
             | Self::JudgedByFollowers { .. }
-            | Self::ValuesRepaired { .. } => false,
+            | Self::ValuesRepaired { .. }
+            | Self::PlannedStop { .. }
+            | Self::PlannedRestart
+            | Self::CrashLoop { .. }
+            | Self::Paused { .. }
+            | Self::DiskStalled { .. }
+            | Self::LinkDown { .. }
+            | Self::LinkLossy { .. }
+            | Self::WrongClock { .. } => false,
         }
     }
 }

@@ -213,7 +213,7 @@ fn reason_details(reason: &Reason) -> Document {
             "missed": i64::from(*missed),
             "acknowledged": i64::from(*acknowledged),
         },
-        Reason::Unreachable { last_heard_ms } => {
+        Reason::Unreachable { last_heard_ms } | Reason::CertificateRefused { last_heard_ms } => {
             doc! { "last_heard_ms": last_heard_ms.map(int64) }
         }
         Reason::SlowDisk {
@@ -258,7 +258,35 @@ fn reason_details(reason: &Reason) -> Document {
             "led_in_term": int64(*term),
         },
         Reason::ValuesRepaired { values } => doc! { "values": i64::from(*values) },
-        Reason::Led | Reason::NotMeasured | Reason::CaughtUp | Reason::TookOver => Document::new(),
+        Reason::PlannedStop { absent_ms } => doc! { "absent_ms": int64(*absent_ms) },
+        Reason::CrashLoop {
+            restarts,
+            within_ms,
+        } => doc! {
+            "restarts": i64::from(*restarts),
+            "within_ms": int64(*within_ms),
+        },
+        Reason::PacketLoss { lossy, links } => doc! {
+            "lossy": i64::from(*lossy),
+            "links": i64::from(*links),
+        },
+        Reason::CpuStarved {
+            delay_micros,
+            median_micros,
+        } => doc! {
+            "delay_us": int64(*delay_micros),
+            "median_us": int64(*median_micros),
+        },
+        Reason::Paused { paused_ms } => doc! { "paused_ms": int64(*paused_ms) },
+        Reason::DiskStalled { stalled_ms } => doc! { "stalled_ms": int64(*stalled_ms) },
+        Reason::LinkDown { peer } | Reason::LinkLossy { peer } => doc! { "peer": peer.to_string() },
+        Reason::WrongClock { offset_ms } => doc! { "offset_ms": offset_ms },
+        Reason::Led
+        | Reason::NotMeasured
+        | Reason::CaughtUp
+        | Reason::TookOver
+        | Reason::PlannedRestart
+        | Reason::PeerPortBlocked => Document::new(),
     }
 }
 

@@ -264,6 +264,26 @@ mod tests {
                 term: 1,
             },
             Reason::ValuesRepaired { values: 1 },
+            Reason::PlannedStop { absent_ms: 900 },
+            Reason::PlannedRestart,
+            Reason::CrashLoop {
+                restarts: 3,
+                within_ms: 9,
+            },
+            Reason::PacketLoss { lossy: 2, links: 2 },
+            Reason::CpuStarved {
+                delay_micros: 9,
+                median_micros: 1,
+            },
+            Reason::Paused { paused_ms: 700 },
+            Reason::DiskStalled { stalled_ms: 500 },
+            Reason::CertificateRefused {
+                last_heard_ms: None,
+            },
+            Reason::PeerPortBlocked,
+            Reason::LinkDown { peer: MemberId(2) },
+            Reason::LinkLossy { peer: MemberId(2) },
+            Reason::WrongClock { offset_ms: -9 },
         ];
         for reason in &all {
             match reason {
@@ -284,7 +304,19 @@ mod tests {
                 | Reason::Repaired { .. }
                 | Reason::DiskFull { .. }
                 | Reason::JudgedByFollowers { .. }
-                | Reason::ValuesRepaired { .. } => {}
+                | Reason::ValuesRepaired { .. }
+                | Reason::PlannedStop { .. }
+                | Reason::PlannedRestart
+                | Reason::CrashLoop { .. }
+                | Reason::PacketLoss { .. }
+                | Reason::CpuStarved { .. }
+                | Reason::Paused { .. }
+                | Reason::DiskStalled { .. }
+                | Reason::CertificateRefused { .. }
+                | Reason::PeerPortBlocked
+                | Reason::LinkDown { .. }
+                | Reason::LinkLossy { .. }
+                | Reason::WrongClock { .. } => {}
             }
         }
         all

@@ -776,7 +776,7 @@ mod tests {
             cluster.apply(at(index), Change::Command(Command::Ledger(batch.clone())))
         };
         assert!(apply(&mut cluster, 5, &batch).is_ok());
-        let unknown = Rules(Rules::SUPPORTED_MAX.0 + 1);
+        let unknown = Rules(Rules::HIGHEST.0 + 1);
         (batch.rules, batch.window) = (unknown, Window(1));
         let refused = apply(&mut cluster, 6, &batch).unwrap_err();
         assert!(matches!(refused, CommandError::Rules { rules } if rules == unknown));

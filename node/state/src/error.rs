@@ -38,7 +38,7 @@ pub enum CommandError {
     #[error(
         "ledger batch was scored by rules version {rules}, but this build supports at most version {}; \
          upgrade this node",
-        Rules::SUPPORTED_MAX
+        Rules::HIGHEST
     )]
     Rules {
         /// The version of the scoring rules of the batch.

@@ -1,6 +1,6 @@
 //! Generates the table of reasons in the manual.
 
-use raftery_behaviour::{Reason, Scoring};
+use raftery_behaviour::{MemberId, Reason, Scoring};
 
 use super::{assert_content, checkout};
 
@@ -17,16 +17,28 @@ pub(crate) fn all() -> Vec<Reason> {
         Reason::TookOver,
         Reason::SlowDisk { sync_micros: 9, median_micros: 1 },
         Reason::SlowAcknowledgements { append_micros: 9, median_micros: 1 },
+        Reason::CpuStarved { delay_micros: 9, median_micros: 1 },
+        Reason::PacketLoss { lossy: 2, links: 2 },
         Reason::FarBehind { lag_ms: 5, limit_ms: 4 },
         Reason::HeartbeatsMissed { missed: 1, acknowledged: 9 },
         Reason::Unreachable { last_heard_ms: None },
+        Reason::CertificateRefused { last_heard_ms: None },
+        Reason::PeerPortBlocked,
+        Reason::Paused { paused_ms: 700 },
+        Reason::DiskStalled { stalled_ms: 500 },
         Reason::JudgedByFollowers { windows: 3, slow: 2, term: 1 },
         Reason::Restarted { times: 1 },
+        Reason::CrashLoop { restarts: 3, within_ms: 9 },
         Reason::SnapshotNeeded { times: 1 },
         Reason::Campaigned { times: 1 },
         Reason::DiskFull { times: 1 },
         Reason::Repaired { times: 1 },
         Reason::SlowLinks { slow: 1, links: 2, fast_micros: 3 },
+        Reason::LinkDown { peer: MemberId(2) },
+        Reason::LinkLossy { peer: MemberId(2) },
+        Reason::PlannedStop { absent_ms: 900 },
+        Reason::PlannedRestart,
+        Reason::WrongClock { offset_ms: -9 },
         Reason::NotMeasured,
         Reason::ValuesRepaired { values: 1 },
     ]
@@ -58,6 +70,18 @@ fn row(reason: &Reason) -> String {
         Reason::SlowLinks { .. } => ("0".to_owned(), "The member [should not be the leader](#who-leads). The verdict raises its Slowness."),
         Reason::NotMeasured => ("0".to_owned(), "No heartbeat was due, or the member is joining or is catching up after a restart."),
         Reason::ValuesRepaired { .. } => ("0".to_owned(), "The member [fetched damaged values from its peers](guides/damaged-store.md)."),
+        Reason::PlannedStop { .. } => ("0".to_owned(), "The member has announced its stop within the last minute."),
+        Reason::PlannedRestart => ("0".to_owned(), "The member has started again after an announced stop."),
+        Reason::CrashLoop { .. } => (penalty(points.restarted), "The member restarts too often. It also gets `restarted`."),
+        Reason::PacketLoss { .. } => (penalty(points.slow), "The member's links lose packets, and the other links don't."),
+        Reason::CpuStarved { .. } => (share(points.missed), "The member is late because it lacks CPU time."),
+        Reason::Paused { .. } => (format!("0 or −{}", points.unreachable), "The member lost its leadership because its process was paused."),
+        Reason::DiskStalled { .. } => (format!("0 or −{}", points.unreachable), "The member lost its leadership because its disk hung."),
+        Reason::CertificateRefused { .. } => (penalty(points.unreachable), "The member is unreachable because a certificate is refused."),
+        Reason::PeerPortBlocked => (penalty(points.unreachable), "The member connects to the leader, but nobody can connect to it."),
+        Reason::LinkDown { .. } => ("0".to_owned(), "The member and one peer can't reach each other."),
+        Reason::LinkLossy { .. } => ("0".to_owned(), "The link between the member and one peer loses packets."),
+        Reason::WrongClock { .. } => ("0".to_owned(), "The member's clock differs from those of a majority."),
     };
     format!("| `{}` | {points} | {meaning} |\n", reason.name())
 }

@@ -82,7 +82,7 @@ fn batch(at: u64) -> LedgerBatch {
         });
     }
     LedgerBatch {
-        rules: Rules::HIGHEST,
+        rules: Rules::FIRST,
         term,
         window: Window(window),
         at_unix_ms: BEGIN_UNIX_MS + 1_000 * (at + 1),
