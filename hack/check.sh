@@ -19,7 +19,7 @@ affected_by() {
   case $1 in
     Cargo.toml | Cargo.lock | .cargo/* | .config/* | tests/table.toml) say 'all()' && return ;;
     # The console's binary contains the manual, and a test of the export compares some pages with the code.
-    docs/*.md) say 'rdeps(raftery-console)|package(raftery-export)' && return ;;
+    docs/*.md) say 'rdeps(raftery-diagnosis)|package(raftery-export)' && return ;;
   esac
   while [[ $directory == */* ]]; do
     directory=${directory%/*}

@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use raftery_console::{Level, Monitor};
+use raftery_console::Monitor;
+use raftery_diagnosis::Level;
 use raftery_proto::recovery::AcceptLossRequest;
 use raftery_proto::recovery::recovery_client::RecoveryClient;
 use tokio::time::{sleep, timeout};

@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use raftery_client::{Endpoint, User};
-use raftery_console::{Cluster, Console, EndpointCluster, Invocation};
+use raftery_console::{Cluster, Console, EndpointCluster};
+use raftery_diagnosis::Invocation;
 
 use crate::args::{ConsoleArgs, NodeArgs, SubjectArgs, program};
 use crate::cluster::supervised::SupervisedCluster;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use raftery_client::{Authorized, describe, is_denial};
-use raftery_console::{Cluster, MemberRow};
+use raftery_console::Cluster;
+use raftery_diagnosis::MemberRow;
 use tonic::Status;
 
 use crate::args::{ClusterArgs, DirectArgs};

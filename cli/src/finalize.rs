@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
-use raftery_console::{MemberRow, Monitor};
+use raftery_console::Monitor;
+use raftery_diagnosis::MemberRow;
 use raftery_proto::upgrade::upgrade_client::UpgradeClient;
 use raftery_proto::upgrade::{FinalizeRequest, Versions};
 

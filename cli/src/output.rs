@@ -6,9 +6,9 @@ use anstream::{AutoStream, ColorChoice};
 use anyhow::{Result, bail};
 use raftery_client::{Selection, prefix_pattern};
 use raftery_config::shell_quote;
-pub(crate) use raftery_console::format_date;
-use raftery_console::text::is_control;
-pub(crate) use raftery_console::text::{escape_key, format_table, printable, printable_lines};
+pub(crate) use raftery_diagnosis::format_date;
+use raftery_diagnosis::text::is_control;
+pub(crate) use raftery_diagnosis::text::{escape_key, format_table, printable, printable_lines};
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
@@ -87,7 +87,7 @@ pub(crate) fn count(number: u64, noun: &str) -> String {
 }
 
 pub(crate) fn format_bytes(bytes: impl TryInto<i64>) -> String {
-    raftery_console::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
+    raftery_diagnosis::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
 }
 
 /// Formats a time span in one unit, rounded down: `119 s`, `2 min`, `47 h`, `2 days`.

@@ -15,7 +15,8 @@ use raftery_backup::catalog::Moment;
 use raftery_backup::excerpt::{self, Excerpt, Query, Wanted};
 use raftery_client::{CALL_TIMEOUT, Connection, Members, Revisions, Selection, Session, User};
 use raftery_config::shell_quote;
-use raftery_console::{Cluster, Invocation};
+use raftery_console::Cluster;
+use raftery_diagnosis::Invocation;
 use raftery_proto::mvccpb::KeyValue;
 
 pub(crate) use self::cluster_keys::{PATIENCE, explain};

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use clap::builder::styling::{AnsiColor, Style};
 use jiff::Timestamp;
-use raftery_console::{Cluster, Level, Monitor, Unreachable, trial_end};
+use raftery_console::{Cluster, Monitor, Unreachable};
+use raftery_diagnosis::{Level, trial_end};
 use raftery_status::{ClusterVersionStatus, TrialStatus};
 use tokio::time::sleep;
 

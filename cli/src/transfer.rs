@@ -1,7 +1,8 @@
 //! `raftery member transfer` for endpoints.
 
 use anyhow::{Context, Result, bail, ensure};
-use raftery_console::{Cluster, Level, MemberRow, Overview};
+use raftery_console::Cluster;
+use raftery_diagnosis::{Level, MemberRow, Overview};
 use raftery_proto::etcdserverpb::MoveLeaderRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 

@@ -3,8 +3,9 @@
 use std::os::unix::ffi::OsStrExt;
 
 use anyhow::Result;
-use raftery_console::text::unescape_key;
-use raftery_console::{Listing, Quota, Size};
+use raftery_console::{Listing, Size};
+use raftery_diagnosis::Quota;
+use raftery_diagnosis::text::unescape_key;
 
 use crate::args::UsageArgs;
 use crate::progress::Progress;

@@ -7,14 +7,13 @@ use anyhow::Result;
 use raftery_client::{
     Change, ChangeKind, Period, RevisionTimes, Revisions, Selection, Summary, replay,
 };
+use raftery_diagnosis::{Sightings, Step};
 use raftery_proto::Failure;
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::advice::Step;
 use crate::members::Members;
-use crate::overview::Sightings;
 use crate::text::short_key;
 
 /// A replay transfers the values, so both its length and its time are limited.

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use raftery_diagnosis::Quota;
 use raftery_proto::etcdserverpb::RangeRequest;
 use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::insight as pb;
 use serde::Serialize;
 
 use crate::members::{CALL_TIMEOUT, Members, insight};
-use crate::overview::Quota;
 use crate::text::short_key;
 use crate::value::{Value, View};
 

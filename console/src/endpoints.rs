@@ -6,10 +6,9 @@ use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, HttpConnection, Purpose, TlsFiles, User};
+use raftery_diagnosis::{BackupStatus, Invocation, Supervision, judge_backup};
 
-use crate::advice::Invocation;
-use crate::backup::{self, BackupStatus};
-use crate::cluster::{Cluster, Supervision};
+use crate::cluster::Cluster;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -95,7 +94,7 @@ impl Cluster for EndpointCluster {
                 return self.supervision.clone();
             };
             let status = read_backup(endpoint).await.map_err(|it| format!("{it:#}"));
-            let backup = backup::judge(&endpoint.name(), status, jiff::Timestamp::now());
+            let backup = judge_backup(&endpoint.name(), status, jiff::Timestamp::now());
             Supervision {
                 backup: Some(backup),
                 ..self.supervision.clone()

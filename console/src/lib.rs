@@ -10,16 +10,14 @@
 //!                                       └── timeline    └> archive ──> MongoDB
 //! ```
 //!
-//! `overview`, `timeline` and `served` decide, and never wait. The browser's files are in `assets/`, and need no build. The
+//! The overview comes from `raftery-diagnosis`. `timeline` and `served` decide, and never wait. The browser's files are in `assets/`, and need no build. The
 //! futures of this crate stay on one thread, in a `LocalSet`.
 //!
 //! A page on the members would need sessions, a port and a certificate that browsers trust. A client reuses TLS, logins
 //! and port-forwards, and still works when the cluster doesn't. etcd lacks the service `Insight`,
 //! so the console doesn't work with etcd.
 
-mod advice;
 mod archive;
-mod backup;
 mod changes;
 mod clients;
 mod cluster;
@@ -29,14 +27,12 @@ mod evidence;
 mod ledger;
 mod manual;
 mod members;
-mod overview;
 mod pages;
 mod penalties;
 mod play;
 mod requests;
 mod served;
 mod server;
-pub mod text;
 mod timeline;
 mod value;
 
@@ -46,21 +42,15 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use raftery_diagnosis::{Overview, text};
 use tokio::net::TcpListener;
 
-pub use self::advice::{Invocation, RaftClusterName, Step};
 pub use self::archive::Mongodb;
-pub use self::backup::unverified_backup;
-pub use self::cluster::{Cluster, Finding, Level, Supervision};
+pub use self::cluster::Cluster;
 pub use self::data::{Listing, Row, Size};
 pub use self::endpoints::EndpointCluster;
 use self::members::Members;
 pub use self::members::Unreachable;
-pub use self::overview::{
-    LATE_TIMER_MICROS, MemberRow, Overview, Quota, QuotaFill, SLOW_REQUEST_MICROS,
-    SLOW_SYNC_MICROS, Storage, THROTTLED_PERCENT, Vitals, format_bytes, format_date,
-    format_duration, format_percentile, trial_end,
-};
 use self::pages::Pages;
 pub use self::play::{Play, Played};
 

@@ -14,6 +14,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use raftery_behaviour::MemberId;
 use raftery_client::{Authorized, Connection, MESSAGE_BYTES_MAX, is_denial, try_each};
+use raftery_diagnosis::{Contact, POD_REFUSES, Quota, Sightings, Supervision};
 use raftery_proto::Failure;
 use raftery_proto::insight::insight_client::InsightClient;
 use raftery_proto::insight::{MemberRequest, MemberResponse, ServedRequest};
@@ -22,8 +23,7 @@ use raftery_proto::quotas::quotas_client::QuotasClient;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use crate::cluster::{Cluster, POD_REFUSES, Supervision};
-use crate::overview::{Contact, Quota, Sightings};
+use crate::cluster::Cluster;
 use crate::served::Served;
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);

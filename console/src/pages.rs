@@ -7,13 +7,13 @@ use std::rc::Rc;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use raftery_behaviour::MemberId;
+use raftery_diagnosis::Overview;
 use serde::Deserialize;
 use serde_json::{Value, json, to_value};
 
 use crate::archive::Mongodb;
 use crate::ledger::Ledger;
 use crate::members::Members;
-use crate::overview::Overview;
 use crate::play::{Play, play};
 use crate::value::View;
 use crate::{changes, clients, data, manual, requests};

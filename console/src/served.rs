@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use raftery_behaviour::MemberId;
-use raftery_proto::insight::{Sample, ServedResponse, Shedding, SheddingEpisode};
+use raftery_diagnosis::explain_shedding;
+use raftery_proto::insight::{Sample, ServedResponse, SheddingEpisode};
 use serde::Serialize;
 
 use crate::timeline::POINTS_MAX;
@@ -92,7 +93,13 @@ impl Record {
         }
         let shed = (self.episodes.values())
             .filter(|it| it.from_unix_ms < range.end && it.until_unix_ms >= range.start)
-            .filter_map(|it| Some((it.from_unix_ms, it.until_unix_ms, explain(it.cause?))));
+            .filter_map(|it| {
+                Some((
+                    it.from_unix_ms,
+                    it.until_unix_ms,
+                    explain_shedding(it.cause?),
+                ))
+            });
         ServedLine {
             member,
             rate: per_second(&points, |it| it.requests as f32),
@@ -118,18 +125,6 @@ fn per_second(points: &[Vec<&Sample>], amount: fn(&Sample) -> f32) -> Vec<Option
 fn largest<T: Ord>(points: &[Vec<&Sample>], value: fn(&Sample) -> Option<T>) -> Vec<Option<T>> {
     let of = |samples: &Vec<&Sample>| samples.iter().filter_map(|it| value(it)).max();
     points.iter().map(of).collect()
-}
-
-pub(crate) fn explain(shedding: Shedding) -> String {
-    let cause = match shedding.is_behind {
-        true => "The member lags behind the leader".to_owned(),
-        false => format!(
-            "The member's request latency is {:.0} ms, compared with {:.1} ms on the other members",
-            shedding.delay_micros as f64 / 1e3,
-            shedding.usual_micros as f64 / 1e3
-        ),
-    };
-    format!("{cause}, so it asks clients to reconnect until it has recovered.")
 }
 
 #[cfg(test)]

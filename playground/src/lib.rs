@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use raftery_client::{Endpoint, Endpoints, TlsFiles, signals};
-use raftery_console::{Console, EndpointCluster, Finding, Level, Played, text};
+use raftery_console::{Console, EndpointCluster, Played};
+use raftery_diagnosis::{Finding, Level, text};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep, sleep_until};
 

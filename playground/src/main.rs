@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use raftery_console::text::printable_lines;
+use raftery_diagnosis::text::printable_lines;
 use raftery_playground::PlaygroundArgs;
 use tokio::task::LocalSet;
 

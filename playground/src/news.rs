@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use raftery_console::{Level, Overview};
+use raftery_diagnosis::{Level, Overview};
 
 /// A member's trouble is over after so long without a bad verdict.
 const CALM: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Args, value_parser};
 use jiff::Timestamp;
 use raftery_backup::catalog::name::HistoryId;
 use raftery_client::Selection;
-use raftery_console::text::unescape_key;
+use raftery_diagnosis::text::unescape_key;
 
 use super::console::SubjectArgs;
 use super::time::past_time;

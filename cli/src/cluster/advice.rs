@@ -1,6 +1,6 @@
 //! Chooses what a user should do next.
 
-use raftery_console::Level;
+use raftery_diagnosis::Level;
 use raftery_status::names::conditions::{BACKUP_CURRENT, RECONCILING, STALLED, WRITABLE};
 use raftery_status::names::reasons::{NO_BACKUP, TOO_FEW_MEMBERS};
 

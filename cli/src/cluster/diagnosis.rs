@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use raftery_client::User;
-use raftery_console::{Level, Overview};
+use raftery_diagnosis::{Level, Overview};
 use raftery_status::names::conditions::WRITABLE;
 
 use super::freshness::Freshness;

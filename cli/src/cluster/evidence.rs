@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::api::core::v1::PodCondition;
 use kube::api::ObjectMeta;
-use raftery_console::Overview;
+use raftery_diagnosis::Overview;
 use raftery_status::names::annotations::WATCHED_NAMESPACES;
 use serde::Deserialize;
 

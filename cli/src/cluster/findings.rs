@@ -1,6 +1,6 @@
 //! Shows a diagnosis in a terminal and as JSON: the members, their recent figures, and the findings.
 
-use raftery_console::{Level, MemberRow, Overview, Quota, format_percentile};
+use raftery_diagnosis::{Level, MemberRow, Overview, Quota, format_percentile};
 use serde_json::{Value, json};
 
 use super::screen::{Column, Screen};
@@ -194,7 +194,7 @@ fn last_verdict(member: &MemberRow) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use raftery_console::{Invocation, RaftClusterName, Step};
+    use raftery_diagnosis::{Invocation, RaftClusterName, Step};
 
     use crate::args::Cli;
 

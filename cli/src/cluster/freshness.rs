@@ -2,7 +2,7 @@
 //! status only when something changes, so the status alone does not tell.
 
 use jiff::{SignedDuration, Timestamp};
-use raftery_console::Overview;
+use raftery_diagnosis::Overview;
 use serde::Serialize;
 
 use super::evidence::{Evidence, Lease, Pod};

@@ -49,7 +49,7 @@ fn the_warning_of_a_disaster_is_advice_but_no_failure() {
     );
     assert_says("status -A", &[&demo], "Next: Add it.");
     let warning = serde_json::from_value(demo["status"]["conditions"][1].clone()).unwrap();
-    assert!(super::supervised::level(&warning) < raftery_console::Level::Warning);
+    assert!(super::supervised::level(&warning) < raftery_diagnosis::Level::Warning);
     demo["status"]["members"][1]["shedding"] = json!({});
     assert_says("status", &[&demo], "Next: Check the CPU");
 }

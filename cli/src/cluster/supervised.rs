@@ -10,7 +10,8 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use raftery_client::{Connection, Endpoint, Purpose, User};
 use raftery_config::shell_quote;
-use raftery_console::{Cluster, Finding, Invocation, Level, RaftClusterName, Supervision};
+use raftery_console::Cluster;
+use raftery_diagnosis::{Finding, Invocation, Level, RaftClusterName, Supervision};
 use raftery_status::names::conditions::{
     BACKUP_CURRENT, DISASTER_RECOVERY_READY, LEDGER_EXPORTED, RECONCILING, RESTORE_SUCCEEDED,
     STALLED, STORAGE_FITS, WRITABLE,
@@ -109,7 +110,7 @@ impl SupervisedCluster {
         );
         let [from, verified] = [&backup.recoverable_from, &backup.verified_at]
             .map(|time| time.as_ref().map(|time| time.0.to_string()));
-        raftery_console::unverified_backup(
+        raftery_diagnosis::unverified_backup(
             from.as_deref(),
             verified.as_deref(),
             jiff::Timestamp::now(),

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use anyhow::{Result, ensure};
-use raftery_console::text::is_control;
+use raftery_diagnosis::text::is_control;
 use raftery_proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, WatchResponse};
 use raftery_proto::mvccpb::KeyValue;
 

@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 
 use anyhow::{Result, ensure};
 use raftery_client::Authorized;
-use raftery_console::Quota;
-use raftery_console::text::unescape_key;
+use raftery_diagnosis::Quota;
+use raftery_diagnosis::text::unescape_key;
 use raftery_proto::etcdserverpb::StatusRequest;
 use raftery_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use raftery_proto::insight::MemberRequest;

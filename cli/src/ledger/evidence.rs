@@ -1,7 +1,7 @@
 //! The measurements behind a verdict, as a sentence with units.
 
 use raftery_behaviour::Reason;
-use raftery_console::format_duration as micros;
+use raftery_diagnosis::format_duration as micros;
 
 use crate::output::count;
 

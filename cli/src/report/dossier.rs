@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use jiff::Timestamp;
 use raftery_behaviour::MemberId;
-use raftery_console::Overview;
+use raftery_diagnosis::Overview;
 use raftery_proto::insight::{RequestsResponse, ServedResponse};
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftery_behaviour::MemberId;
-use raftery_console::{
+use raftery_diagnosis::{
     LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
 };
 use raftery_proto::insight::{Failures, Sample};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-pub(super) use raftery_console::format_duration as latency;
+pub(super) use raftery_diagnosis::format_duration as latency;
 
 use crate::cluster::screen::Screen;
 use crate::report::periods::Period;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raftery_console::SLOW_REQUEST_MICROS;
+use raftery_diagnosis::SLOW_REQUEST_MICROS;
 use raftery_proto::insight::Sample;
 
 use super::format::{and, clock, date, during, heading, latency, length, list};

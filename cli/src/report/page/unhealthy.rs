@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use raftery_behaviour::Reason;
-use raftery_console::{Level, MemberRow};
+use raftery_diagnosis::{Level, MemberRow};
 
 use super::format::{clock, date, heading, latency, length, list};
 use super::timeline::Moment;

@@ -25,43 +25,52 @@ use serde::Serialize;
 use tonic::Status;
 
 pub use self::quotas::{Quota, QuotaFill};
+pub use self::states::{POD_REFUSES, explain_shedding};
 pub use self::symptoms::{
     LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
 };
 pub use self::versions::trial_end;
 pub use self::vitals::{Vitals, format_bytes, format_date, format_duration, format_percentile};
 use crate::advice::{Invocation, Step};
-use crate::cluster::{Finding, Level, Supervision};
+use crate::finding::{Finding, Level, Supervision};
 use crate::text;
 
 /// All that is known about a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Sightings {
-    pub(crate) title: String,
-    pub(crate) contacts: Vec<Contact>,
+pub struct Sightings {
+    /// The name of the cluster.
+    pub title: String,
+    /// One for each address.
+    pub contacts: Vec<Contact>,
     /// The answer with the highest commit index, however old it is. That of a quarantined member is the last resort.
-    pub(crate) newest: Option<Rc<MemberResponse>>,
-    pub(crate) since_commit: Duration,
+    pub newest: Option<Rc<MemberResponse>>,
+    /// The time since the highest commit index last rose.
+    pub since_commit: Duration,
     /// Another cluster has taken the place of the one that the console started with.
-    pub(crate) is_replaced: bool,
-    pub(crate) supervision: Supervision,
-    pub(crate) quotas: Vec<Quota>,
+    pub is_replaced: bool,
+    /// The view of the operator and of the backup.
+    pub supervision: Supervision,
+    /// The quotas by prefix.
+    pub quotas: Vec<Quota>,
     /// The reason why the last request for the quotas has failed.
-    pub(crate) quotas_error: Option<String>,
-    pub(crate) invocation: Invocation,
-    pub(crate) now_unix_ms: u64,
+    pub quotas_error: Option<String>,
+    /// How the suggested commands reach the cluster.
+    pub invocation: Invocation,
+    /// This host's clock.
+    pub now_unix_ms: u64,
 }
 
 /// The last attempt to ask one address.
 #[derive(Clone, Debug)]
-pub(crate) struct Contact {
-    pub(crate) address: String,
+pub struct Contact {
+    /// A client URL, or the name of a pod.
+    pub address: String,
     /// The member that answered there last.
-    pub(crate) id: Option<u64>,
+    pub id: Option<u64>,
     /// The error is `None` during the first attempt.
-    pub(crate) view: Result<Rc<MemberResponse>, Option<Status>>,
+    pub view: Result<Rc<MemberResponse>, Option<Status>>,
     /// The responses of all members that were known when this attempt began.
-    pub(crate) earlier: Vec<Rc<MemberResponse>>,
+    pub earlier: Vec<Rc<MemberResponse>>,
 }
 
 /// The first page.
@@ -178,7 +187,8 @@ impl Overview {
 }
 
 impl Sightings {
-    pub(crate) fn overview(&self) -> Overview {
+    /// Returns the diagnosis.
+    pub fn overview(&self) -> Overview {
         if let Some(split) = self.split() {
             return self.overview_of_split(split);
         }
@@ -244,7 +254,7 @@ impl Sightings {
     }
 
     /// Returns the command for a step. It goes to the leader if that responds.
-    pub(crate) fn command(&self, step: Step<'_>) -> String {
+    pub fn command(&self, step: Step<'_>) -> String {
         match self.leader().or_else(|| self.views().next()) {
             Some(view) => self.command_for(view, step),
             None => {
@@ -300,7 +310,7 @@ impl Sightings {
     }
 
     /// Returns the words with which a member has refused the console's user.
-    pub(crate) fn refusal(&self) -> Option<String> {
+    pub fn refusal(&self) -> Option<String> {
         let mut failures = self.contacts.iter().filter_map(Contact::failure);
         Some(
             failures

@@ -11,7 +11,7 @@ use super::symptoms::is_disk_full;
 use super::vitals::format_duration;
 use super::{Sightings, name, own_name};
 use crate::advice::Step;
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 /// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
 /// windows, writes hang.

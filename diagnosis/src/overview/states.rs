@@ -2,7 +2,7 @@
 
 use raftery_behaviour::MemberId;
 use raftery_client::is_denial;
-use raftery_proto::insight::{MemberResponse, Peer};
+use raftery_proto::insight::{MemberResponse, Peer, Shedding};
 use tonic::Status;
 
 use super::histories::ROLLBACK_RUNBOOK;
@@ -10,9 +10,10 @@ use super::remedies::DOWN_RUNBOOK;
 use super::symptoms::{DAMAGED_STORE, DISK_FULL};
 use super::{Contact, MemberRow, Sightings, conduct, shedding};
 use crate::advice::Step;
-use crate::cluster::{Finding, Level, POD_REFUSES};
-use crate::served;
+use crate::finding::{Finding, Level};
 
+/// The cause of a failed connection through a port-forward that nothing listens behind.
+pub const POD_REFUSES: &str = "its pod refuses the connection";
 /// The limit of the alert RafteryScoreLow.
 const LOW_SCORE: i32 = -500;
 
@@ -61,7 +62,7 @@ impl Sightings {
         } else if peer.is_learner && !own.is_serving {
             conduct::joining(peer)
         } else if let Some(shedding) = shedding(own) {
-            let text = served::explain(shedding) + " Check its network, CPU and disk.";
+            let text = explain_shedding(shedding) + " Check its network, CPU and disk.";
             let runbook = match shedding.is_behind {
                 true => "RafteryMemberBehind",
                 false => "RafteryMemberShedding",
@@ -176,6 +177,20 @@ impl Sightings {
             false => id.to_string(),
         }
     }
+}
+
+/// Says why a member sends its clients away.
+#[must_use]
+pub fn explain_shedding(shedding: Shedding) -> String {
+    let cause = match shedding.is_behind {
+        true => "The member lags behind the leader".to_owned(),
+        false => format!(
+            "The member's request latency is {:.0} ms, compared with {:.1} ms on the other members",
+            shedding.delay_micros as f64 / 1e3,
+            shedding.usual_micros as f64 / 1e3
+        ),
+    };
+    format!("{cause}, so it asks clients to reconnect until it has recovered.")
 }
 
 fn is_refused(status: &Status) -> bool {

@@ -3,7 +3,7 @@
 use raftery_proto::insight::MemberResponse;
 
 use super::{Sightings, own_name};
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 const QUARANTINE_RUNBOOK: &str = "RafteryMemberQuarantined";
 pub(super) const ROLLBACK_RUNBOOK: &str = "RafteryMemberCannotVote";

@@ -188,7 +188,7 @@ fn diagnose(fault: &Fault) -> Overview {
     }
     let status = serde_json::from_value(status).map_err(|_| "connection refused".to_owned());
     let now = Timestamp::from_millisecond(NOW_MS as i64).unwrap();
-    seen.supervision.backup = Some(backup::judge("http://backup", status, now));
+    seen.supervision.backup = Some(backup::judge_backup("http://backup", status, now));
     seen.now_unix_ms = NOW_MS;
     seen.overview()
 }

@@ -3,7 +3,7 @@
 use raftery_behaviour::{DEFECTIVE_SLOW_MAX, FAST_SLOW_MIN};
 use raftery_proto::insight::{MemberResponse, Peer};
 
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 /// A follower is distant if it needs so long to reach a majority, and so many times as long as the leader.
 const DISTANT_MICROS_MIN: u64 = 20_000;

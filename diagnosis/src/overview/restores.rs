@@ -5,7 +5,7 @@ use raftery_config::Remedy;
 use raftery_proto::insight::{MemberResponse, MissingWrites};
 
 use super::{Sightings, name, own_name};
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 const RUNBOOK: &str = "RafteryWritesMissing";
 
@@ -19,7 +19,7 @@ impl Sightings {
     }
 
     /// Returns the members that `raftery accept-loss` concerns, with their addresses.
-    pub(crate) fn members_with_a_loss_to_accept(&self) -> Vec<(String, String)> {
+    pub fn members_with_a_loss_to_accept(&self) -> Vec<(String, String)> {
         let mut views = self.members_that_respond();
         views.retain(|it| {
             it.is_waiting_copy || it.missing_writes.is_some_and(|it| it.is_overwritten)

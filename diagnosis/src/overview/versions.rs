@@ -6,7 +6,7 @@ use jiff::{Timestamp, Unit};
 use raftery_proto::upgrade::{Trial, Versions};
 
 use super::{Sightings, own_name};
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 const DAY_SECONDS: u64 = 86_400;
 /// As in the alert `RafteryUpgradeNotFinalized`.
@@ -21,7 +21,7 @@ pub fn trial_end(trial: &Trial, now: Timestamp) -> Option<Timestamp> {
 
 impl Sightings {
     /// Prefers the leader's view, because the leader decides. Returns `None` for members before 0.12.0.
-    pub(crate) fn versions(&self) -> Option<&Versions> {
+    pub fn versions(&self) -> Option<&Versions> {
         let view = self.leader().or_else(|| self.views().next())?;
         view.versions.as_ref()
     }

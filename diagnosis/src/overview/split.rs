@@ -10,7 +10,7 @@ use raftery_proto::insight::MemberResponse;
 
 use super::histories::is_quarantined;
 use super::{MemberRow, Overview, Sightings, name, own_name};
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 const TITLE: &str = "The cluster has split";
 const RUNBOOK: &str = "Split brain";
@@ -29,7 +29,7 @@ impl Sightings {
     }
 
     /// Returns true if only asking again can tell a split from a recent election or change of the membership.
-    pub(crate) fn may_be_split(&self) -> bool {
+    pub fn may_be_split(&self) -> bool {
         self.pairs().any(|pair| serves_behind(&pair))
     }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::Sightings;
 use super::vitals::size;
 use crate::advice::Step;
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 use crate::text::{format_table, printable, short_key};
 
 /// The limit of the alert RafteryPrefixQuotaNearlyFull.

@@ -6,7 +6,7 @@ use super::Sightings;
 use super::symptoms::is_disk_full;
 use super::vitals::size;
 use crate::advice::Step;
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 /// These two are the limits of the alert RafteryQuotaNearlyFull. With compaction at the quota, the history fills 90 %
 /// of a healthy cluster.

@@ -10,7 +10,7 @@ use raftery_proto::insight::{MemberResponse, Peer};
 
 use super::histories::is_quarantined;
 use super::{Sightings, own_name};
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 const JOIN: &str = "--initial-cluster-state=existing";
 pub(super) const DOWN_RUNBOOK: &str = "RafteryMemberDown";

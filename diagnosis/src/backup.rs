@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use raftery_config::shell_quote;
 use serde::Deserialize;
 
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 /// These two are the limits of the alert RafteryBackupUnverified.
 const VERIFIED_AGE_MAX: SignedDuration = SignedDuration::from_hours(48);
@@ -13,7 +13,7 @@ const FIRST_VERIFICATION_WITHIN: SignedDuration = SignedDuration::from_hours(1);
 /// The parts of a backup's `/status` that the diagnosis uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct BackupStatus {
+pub struct BackupStatus {
     recoverable_from: Option<String>,
     recoverable_until: Option<String>,
     verified_at: Option<String>,
@@ -24,7 +24,7 @@ pub(crate) struct BackupStatus {
 }
 
 /// `status` is the response of the process at `url`, or the reason why there is none.
-pub(crate) fn judge(url: &str, status: Result<BackupStatus, String>, now: Timestamp) -> Finding {
+pub fn judge_backup(url: &str, status: Result<BackupStatus, String>, now: Timestamp) -> Finding {
     let command = format!("`curl {}`", shell_quote(&format!("{url}/status")));
     let status = match status {
         Ok(status) => status,
@@ -110,7 +110,7 @@ mod tests {
         ] {
             status["errors"] = json!([]);
             let parsed = BackupStatus::deserialize(&status).unwrap();
-            let finding = judge("http://backup", Ok(parsed), Timestamp::UNIX_EPOCH);
+            let finding = judge_backup("http://backup", Ok(parsed), Timestamp::UNIX_EPOCH);
             assert_eq!(finding.level, expected, "{status}");
         }
     }

@@ -7,7 +7,7 @@ use super::conduct::reach_micros;
 use super::vitals::{Vitals, format_date, format_duration, format_percentile, size};
 use super::{Sightings, own_name};
 use crate::advice::Step;
-use crate::cluster::{Finding, Level};
+use crate::finding::{Finding, Level};
 
 /// From this mean latency on, a disk is slow. Network storage needs a few milliseconds.
 pub const SLOW_SYNC_MICROS: u32 = 50_000;

@@ -52,7 +52,7 @@ pub fn unescape_key(mut text: &[u8]) -> Vec<u8> {
 
 /// Returns a value as text, and whether anything had to be escaped. Line breaks and tabs stay. A value that needs no
 /// escapes keeps its backslashes, so that JSON reads as it was written.
-pub(crate) fn escape_value(value: &[u8]) -> (String, bool) {
+pub fn escape_value(value: &[u8]) -> (String, bool) {
     let is_escaped = |c| is_control(c) && !matches!(c, '\n' | '\t');
     match std::str::from_utf8(value) {
         Ok(text) if !text.contains(is_escaped) => (text.to_owned(), false),
@@ -61,7 +61,7 @@ pub(crate) fn escape_value(value: &[u8]) -> (String, bool) {
 }
 
 /// Returns the start of a long key for a list.
-pub(crate) fn short_key(key: &[u8]) -> String {
+pub fn short_key(key: &[u8]) -> String {
     const BYTES_MAX: usize = 200;
     match key.split_at_checked(BYTES_MAX) {
         Some((start, rest)) if !rest.is_empty() => {
