@@ -333,7 +333,7 @@ dist=$CHECKOUT_CACHE/dist static=$RAFTERY_BIN_DIR/static
 if has static; then
   step "linking static programs" hack/build.sh --static raftery-node raftery-operator raftery
   # With the code of the tests. `make soak CASE=optimized` tests the node of a real release.
-  check "building the release" env -u REGISTRY DIST="$dist" PROGRAMS="$static" hack/dist.sh
+  check "building the release" tests/manual/readme-build.sh "$dist" "$static"
 fi
 has_kubernetes() { [ "${RAFTERY_USE_KUBECONFIG:-}" = 1 ] || has devcluster; }
 if has_kubernetes; then start_step "building images" hack/idle.sh hack/image.sh; fi

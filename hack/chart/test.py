@@ -435,7 +435,7 @@ def test_mistakes_are_refused_by_name():
 
 
 def test_kustomize_changes_namespace_labels_and_images():
-    guide = (HERE / "../../docs/guides/install.md").read_text()
+    guide = (HERE / "../../charts/raftery/README.md").read_text()
     files = {name: text for text, name in re.findall(r"```yaml\n(# (\S+\.yaml)\n.*?)```", guide, re.DOTALL)}
     objects = kustomize(directory(files | {"install.yaml": (RELEASE / "install.yaml").read_text()
                                            .replace("r.example/", "registry.example/")}))

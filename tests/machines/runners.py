@@ -81,7 +81,7 @@ STAND_INS = {
         done
         exec {NEXTEST} "${{arguments[@]}}" --cargo-metadata=metadata.json --binaries-metadata=$suite.json""",
 }
-SUCCEEDING = """hack/dist.sh hack/image.sh hack/mutants.sh hack/devcluster/env.sh hack/devcluster/hoststate
+SUCCEEDING = """tests/manual/readme-build.sh hack/image.sh hack/mutants.sh hack/devcluster/env.sh hack/devcluster/hoststate
     hack/tools/build.sh hack/tools/mongodb.sh hack/tools/provide.sh hack/tools/python-client.sh
     hack/tools/matrix-clients.sh hack/tools/crowd.sh"""
 

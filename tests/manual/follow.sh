@@ -7,6 +7,7 @@
 #   <!-- test: output -->                  the next block, of `text`, shows the output of the block before it
 #   <!-- test: output, ignoring REGEX -->  the same, but the matches of REGEX may differ, too; see compare_output
 #   <!-- test: skip, because REASON -->    the next block doesn't run
+#   <!-- copied from FILE -->              the next block doesn't run, because links.py finds all its lines in FILE
 #   <!-- test: save as FILE -->            the next block is written to a file
 #   <!-- test: run PAGE -->                continues with another guide, and returns
 #   <!-- test: on SETTING -->              the following blocks run only in a script that provides this setting
@@ -83,6 +84,8 @@ follow() {
       follow "${BASH_REMATCH[1]}"
     elif [[ $line =~ ^'<!-- test: on '(.+)' -->'$ ]]; then
       needs=${BASH_REMATCH[1]} directive=''
+    elif [[ $line == '<!-- copied from '* ]]; then
+      directive='skip, because it is a copy'
     elif [[ $line =~ ^'<!-- test: '(.+)' -->'$ ]]; then
       directive=${BASH_REMATCH[1]}
     fi

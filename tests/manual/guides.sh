@@ -1,5 +1,6 @@
 #!/bin/bash
-# guides.sh DIST: follows docs/guides/install.md and the guides that it names, with the files of `make dist` in DIST.
+# guides.sh DIST: follows the README's steps on Kubernetes. Their cluster then serves docs/guides/install.md and the guides
+# that it names. DIST has the release, which readme-build.sh builds.
 # Needs a running development cluster without an operator, and leaves it so.
 #
 # Code blocks run in the order of the page: those of `sh` in one shell, `go`, `python` and `rust` as programs, and
@@ -64,6 +65,12 @@ execute() {
   esac
 }
 
+# The nodes cannot reach Docker Hub, so the development cluster's image stands in for MongoDB's.
+helm() {
+  [ "$1" != install ] || set -- "$@" --set mongodb.image.repository=localhost/raftery-mongodb,mongodb.image.tag=dev
+  command helm "$@"
+}
+
 kubectl get --raw /readyz > /dev/null
 found=$(leftovers)
 [ -z "$found" ] || die "the development cluster must have no installation of Raftery, but has:"$'\n'"$found"
@@ -73,7 +80,7 @@ home=$HOME platform=linux-$(go env GOHOSTARCH)
 prepare_following Kubernetes linux-amd64 "$platform"
 exec 3>&2
 trap finish EXIT
-"$RAFTERY_DEVCLUSTER/images-load" "$release"/*"-$platform.image.tar"
+"$RAFTERY_DEVCLUSTER/images-load" "$release"/*"-$platform.image.tar" "$IMAGES_DIR/mongodb.tar"
 # For the section "Another namespace". An earlier run may have only just deleted it.
 kubectl wait --for=delete namespace/shop --timeout=1m > /dev/null
 kubectl create namespace shop > /dev/null
@@ -85,6 +92,7 @@ export HOME=$work PATH=${PATH//"$RAFTERY_BIN_DIR:"/}
 export ETCDCTL_DIAL_TIMEOUT=1m ETCDCTL_COMMAND_TIMEOUT=1m TMPDIR=$work
 ln -s "$release" "$work/dist"
 cd "$work"
+follow ../../README.md
 follow install.md
 
 place="the removal"

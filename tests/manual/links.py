@@ -4,6 +4,7 @@
 - Each relative link in a Markdown file leads to a file of the repository, and its anchor to a heading.
 - Links lead from the README to each page in docs/guides and docs/reference.
 - Each page below docs/ that another file names, such as a source file or the chart, exists.
+- A code block after `<!-- copied from FILE -->` has only lines of that file, whose test therefore covers it.
 
 Usage: links.py [CHECKOUT]
 """
@@ -27,6 +28,7 @@ HTML_ANCHOR = re.compile(r'<a [^>]*\b(?:id|name)="([^"]+)"')
 # [text](target), a line [label]: target, and HTML's attributes.
 LINK = re.compile(r'(?:\]\(\s*<?|^ {0,3}\[[^]^]+\]: +<?|\b(?:href|src)=")([^\s)>"]+)', re.MULTILINE)
 EXTERNAL = re.compile(r"[a-z][a-z0-9+.-]*:|//")
+COPY = re.compile(r"^<!-- copied from (\S+) -->\n```\w+\n(.*?)^```", re.MULTILINE | re.DOTALL)
 MENTION = re.compile(r"docs/[\w./-]+\.md(?:#[\w-]+)?")
 
 
@@ -93,6 +95,14 @@ class Repository:
                 elif anchor and path in self.anchors and anchor not in self.anchors[path]:
                     yield f"{name}:{line}: {path} has no heading for #{anchor}"
 
+    def outdated_copies(self):
+        for name in self.anchors:
+            text = self.read(name)
+            for copy in COPY.finditer(text):
+                if lacking := set(copy[2].splitlines()) - set(self.read(copy[1]).splitlines()):
+                    line = text.count("\n", 0, copy.start()) + 1
+                    yield f"{name}:{line}: {copy[1]} lacks these lines of the copy: {sorted(lacking)}"
+
     def unreachable_pages(self):
         reached, pending = set(), ["README.md"]
         while pending:
@@ -109,7 +119,7 @@ class Repository:
 
 def main():
     repository = Repository(Path(sys.argv[1]) if len(sys.argv) > 1 else Path(__file__).resolve().parents[2])
-    problems = [*repository.broken_references(), *repository.unreachable_pages()]
+    problems = [*repository.broken_references(), *repository.outdated_copies(), *repository.unreachable_pages()]
     if problems:
         sys.exit("\n".join(problems))
     print(f"the links of {len(repository.anchors)} pages resolve")

@@ -37,6 +37,17 @@ eventually() {
   done
 }
 
+# Starts an empty registry at REGISTRY_HOST. CRANE is its client.
+serve_registry() {
+  CRANE=$(command -v crane) || CRANE=$("$ROOT/hack/tools/conda.sh" crane)/crane
+  # crane uses HTTP only for this address.
+  "$CRANE" registry serve --address=127.0.0.1:0 > "$WORK/registry.log" 2>&1 &
+  PROCESSES+=($!)
+  eventually "the registry listens" grep 'serving on port' "$WORK/registry.log"
+  REGISTRY_HOST=127.0.0.1:$(sed -n 's/.*serving on port \([0-9]*\).*/\1/p' "$WORK/registry.log")
+  export REGISTRY_HOST
+}
+
 # files_of ARCHIVE: prints MODE UID/GID PATH for each file of the image in a docker archive.
 files_of() {
   local layer

@@ -3,15 +3,10 @@
 set -euo pipefail
 # shellcheck source=tests/release/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-crane=$(command -v crane) || crane=$("$ROOT/hack/tools/conda.sh" crane)/crane
 export DIST=$WORK/dist DOCKER_CONFIG=$WORK/docker
 
-# crane uses HTTP only for this address.
-"$crane" registry serve --address=127.0.0.1:0 > "$WORK/registry.log" 2>&1 &
-PROCESSES+=($!)
-eventually "the registry listens" grep 'serving on port' "$WORK/registry.log"
-host=127.0.0.1:$(sed -n 's/.*serving on port \([0-9]*\).*/\1/p' "$WORK/registry.log")
-registry=$host/team
+serve_registry
+registry=$REGISTRY_HOST/team
 
 add_images() { # architecture
   local stage
@@ -34,16 +29,16 @@ refuses() { # registry reason
 serves() { # architecture
   local stage content tag image
   for stage in node operator; do
-    content=$("$crane" export --platform="linux/$1" "$registry/raftery-$stage:$VERSION" - | tar --extract --to-stdout raftery-$stage)
+    content=$("$CRANE" export --platform="linux/$1" "$registry/raftery-$stage:$VERSION" - | tar --extract --to-stdout raftery-$stage)
     [ "$content" = "$stage for $1" ] || die "the image of the $stage for $1 holds: $content"
   done
-  tag=$("$crane" ls "$registry/raftery-kubeadm/etcd" | grep -xE "3\.[0-9]+\.[0-9]+-raftery\.$VERSION") ||
+  tag=$("$CRANE" ls "$registry/raftery-kubeadm/etcd" | grep -xE "3\.[0-9]+\.[0-9]+-raftery\.$VERSION") ||
     die "the image for kubeadm has no tag that begins with a version of etcd"
-  content=$("$crane" export --platform="linux/$1" "$registry/raftery-kubeadm/etcd:$tag" - | tar --extract --to-stdout usr/local/bin/etcd)
+  content=$("$CRANE" export --platform="linux/$1" "$registry/raftery-kubeadm/etcd:$tag" - | tar --extract --to-stdout usr/local/bin/etcd)
   [ "$content" = "node for $1" ] || die "the image for kubeadm on $1 holds: $content"
   for stage in $RELEASE_STAGES; do
     image=$(release_image "$registry" "$stage")
-    grep -qxF "${image%:*}@$("$crane" digest "$image")" "$WORK/push.log" || die "push.sh doesn't print the digest of $image"
+    grep -qxF "${image%:*}@$("$CRANE" digest "$image")" "$WORK/push.log" || die "push.sh doesn't print the digest of $image"
   done
 }
 
@@ -55,8 +50,8 @@ refuses "$registry" "has no image of raftery-kubeadm"
 mv "$WORK"/raftery-kubeadm-* "$DIST/"
 refuses "" "REGISTRY is not set"
 refuses "http://$registry" "is not HOST[:PORT][/PATH]"
-refuses "$host/other" "was built for REGISTRY=$registry"
-[ -z "$("$crane" catalog "$host")" ] || die "push.sh pushed although it refused"
+refuses "$REGISTRY_HOST/other" "was built for REGISTRY=$registry"
+[ -z "$("$CRANE" catalog "$REGISTRY_HOST")" ] || die "push.sh pushed although it refused"
 REGISTRY=$registry "$ROOT/hack/push.sh" > "$WORK/push.log" 2>&1
 serves amd64
 
@@ -68,9 +63,9 @@ serves amd64
 serves arm64
 
 # As the demo does for the cluster of a kubeconfig.
-export RAFTERY_CACHE=$WORK/cache PATH=${crane%/*}:$PATH
+export RAFTERY_CACHE=$WORK/cache PATH=${CRANE%/*}:$PATH
 install -D "$DIST/raftery-node-$VERSION-linux-amd64.image.tar" "$RAFTERY_CACHE/checkouts/$CHECKOUT_ID/images/raftery-node.tar"
 "$ROOT/hack/image.sh" push raftery-node "$registry" demo > "$WORK/push.log" 2>&1
-[ "$("$crane" export "$registry/raftery-node:demo" - | tar --extract --to-stdout raftery-node)" = "node for amd64" ] ||
+[ "$("$CRANE" export "$registry/raftery-node:demo" - | tar --extract --to-stdout raftery-node)" = "node for amd64" ] ||
   die "image.sh pushes another image than its archive"
 say "push.sh pushes one architecture or two, and refuses wrong settings"
