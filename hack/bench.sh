@@ -9,6 +9,15 @@
 #   hack/bench.sh nodes --nodes 5000 --seconds 720 --store
 #   OPTIMIZED=0 hack/bench.sh publish --rehearse /tmp/rehearsal
 #   hack/bench.sh report                                                       # the pages, from the stored results
+#
+# `publish` takes about an hour on two cores. It needs root, FUSE, loop devices, cgroup v1 and 30 GB of free disk space, and
+# refuses uncommitted changes and any node other than the profile-guided one.
+#
+# - The machine counts as busy if other processes use more than 5 % of a core, or if steal time exceeds 5 % before a case or
+#   20 % during a trial. A disturbed or failed trial gets three attempts. A container hides other processes from this check.
+# - After an interruption, only the missing trials are measured, unless a measured binary has changed. If you change the code
+#   of a case, discard its trials with `publish --again CASE`.
+# - If the run names a figure in which etcd is better, add the reason to bench/pages/reasons.json, and run `report`.
 set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # A benchmark: runs the scenarios that measure a promised time or size, one at a time, and fails if a promise is missed.
-# The machine must be quiet. LONG=1 runs the long forms, with more samples.
+# The targets are for a quiet AMD EPYC with two cores. LONG=1 runs the long forms, with more samples.
 #
 # The tests with processes run the node of a release (hack/optimized-node.sh), for which the targets are promised.
 # RAFTERY_NODE=PROGRAM names another one. The tests on Kubernetes run the images of the development build.
