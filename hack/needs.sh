@@ -23,6 +23,12 @@ probe() (
       unshare ${mapped:+--map-root-user} --net --pid --fork --mount-proc ip link set lo up ||
         die "you can't create namespaces for a network and its processes"
       ;;
+    firewall)
+      ((EUID == 0)) || mapped=1
+      unshare ${mapped:+--map-root-user} --net sh -ec 'ip link add switch type bridge; ip link add port type veth peer name eth0
+        tc qdisc add dev port root tbf rate 1mbit burst 16k latency 1s; iptables -A INPUT -m statistic --mode random --probability 1' ||
+        die "a network namespace can't have a bridge, veth, tbf and iptables; install the packages iproute2 and iptables"
+      ;;
     ipv6) grep -E '^0{31}1 ' /proc/net/if_inet6 || die "the loopback interface has no IPv6 address" ;;
     files) (($(ulimit -Hn) >= 16384)) || die "the hard limit on open files is below 16384" ;;
     static) cc -static -x c - <<< 'int main(void) { return 0; }' || die "static glibc is missing (Fedora, RHEL: glibc-static)" ;;
