@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::judge::{is_slower_than_others, median, sync_micros};
 use crate::observation::{MemberId, Observation};
 use crate::scoring::Scoring;
-use crate::verdict::{Reason, Verdict};
+use crate::verdict::Verdict;
 
 /// A cluster is calm after so many windows with nothing but rewards, if they took as many seconds.
 const CALM_WINDOWS_MIN: u64 = 4;
@@ -39,10 +39,7 @@ impl Calm {
             self.syncs.values().any(is_slow)
         });
         let is_healthy = |verdict: &Verdict| {
-            matches!(
-                verdict.reason,
-                Reason::AcknowledgedInTime { .. } | Reason::Led
-            ) && verdict.points == scoring.points.healthy
+            verdict.reason.is_health() && verdict.points == scoring.points.healthy
         };
         if has_outlier || !verdicts.iter().all(is_healthy) {
             self.disturb();
@@ -67,6 +64,7 @@ impl Calm {
 mod tests {
     use super::*;
     use crate::observation::{Percentiles, Report};
+    use crate::verdict::Reason;
 
     /// Judges a window in which the members report these syncs, and all get `points`.
     fn window(calm: &mut Calm, syncs: [Option<u64>; 3], points: i32) -> bool {

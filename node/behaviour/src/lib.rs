@@ -17,9 +17,14 @@
 
 mod average;
 mod calm;
+mod causes;
 mod circumstances;
+mod clocks;
 mod judge;
 mod leadership;
+mod links;
+mod lives;
+mod majority;
 mod meter;
 mod observation;
 mod observer;
@@ -36,9 +41,12 @@ mod verdict;
 mod views;
 
 pub use calm::Calm;
-pub use circumstances::{Circumstances, Excuse, Situation};
+pub use circumstances::{Circumstances, Excuse, Lapse, Obstacle, Presence, Restart, Situation};
+pub use clocks::{CLOCK_DIFFERENCE_MAX_MS, agreed_offset_ms};
 pub use judge::{TimingLimits, judge_window};
 pub use leadership::{TransferPolicy, election_delays, rank_members};
+pub use lives::{Lives, PLANNED_ABSENCE_MAX};
+pub use majority::has_electable_voter;
 pub use meter::LocalMonitor;
 pub use observation::{Events, Link, MemberId, Observation, Percentiles, Report, Window};
 pub use observer::{Event, Observer};

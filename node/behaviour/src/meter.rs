@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::observation::{Link, MemberId, RETRANSMISSION_MICROS, Report};
+use crate::observation::{LOST_PACKET_MICROS, Link, MemberId, Report};
 use crate::samples::{Samples, whole_micros, whole_millis};
 
 /// Number of uncommitted entries whose arrival is remembered. The commit time of further ones isn't
@@ -90,7 +90,7 @@ impl LocalMonitor {
             let min_micros = samples.min()?;
             let times = samples.finish_window()?;
             // The percentile leaves out the longest ping, which is often the only sign of loss on an idle link.
-            let has_lost = times.max_micros - min_micros >= RETRANSMISSION_MICROS / 10 * 9;
+            let has_lost = times.max_micros - min_micros >= LOST_PACKET_MICROS;
             Some(Link {
                 peer: *peer,
                 min_micros,

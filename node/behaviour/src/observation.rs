@@ -95,6 +95,13 @@ pub struct Report {
 
 /// Linux repeats a lost packet after this time at the earliest.
 pub(crate) const RETRANSMISSION_MICROS: u64 = 200_000;
+/// A round trip that takes so much longer than the shortest one suggests a lost packet.
+pub(crate) const LOST_PACKET_MICROS: u64 = RETRANSMISSION_MICROS / 10 * 9;
+
+/// Returns the ends of a link in the order in which maps keep them.
+pub(crate) fn pair(a: MemberId, b: MemberId) -> (MemberId, MemberId) {
+    (a.min(b), a.max(b))
+}
 
 /// Round trips to another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

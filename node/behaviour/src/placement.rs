@@ -1,17 +1,18 @@
 //! Finds a leader that reaches a majority far later than another voter would.
 //!
-//! A leader's links carry all entries, so under load they look slow wherever it is. Only three causes count:
+//! A leader's links carry all entries, so under load they look slow wherever it is. Only four causes count:
 //!
 //! - **Distance**: the shortest round trips. Under load, those of the last hour.
 //! - **Worse links**: entries travel slowly, although the same load has passed quickly before. Lost packets
 //!   don't count if the other voters lose some, too.
+//! - **Packet loss** on its links alone, as [`crate::links`] finds it.
 //! - **A starved process**: it sends its heartbeats late, and answers its followers' pings late.
 
 use std::collections::BTreeMap;
 
 use crate::circumstances::Circumstances;
 use crate::judge::{is_slower_than_others, sync_micros};
-use crate::observation::{MemberId, Observation, RETRANSMISSION_MICROS};
+use crate::observation::{MemberId, Observation, RETRANSMISSION_MICROS, pair};
 use crate::recent::{Recent, middle};
 use crate::scoring::Scoring;
 use crate::verdict::Reason;
@@ -25,7 +26,7 @@ const PROOF_WINDOWS_MIN: usize = 4;
 /// A link loses packets if a ping was that late in one of the last [`WINDOWS`], or in a fifth of so many.
 const LOSS_WINDOWS: usize = 20;
 /// Up to so many bytes a second queue on no link.
-const LIGHT_BYTES_MAX: u64 = 16 << 10;
+pub(crate) const LIGHT_BYTES_MAX: u64 = 16 << 10;
 /// A successor that is slow within so many windows is no better than its predecessor.
 const TRIAL_WINDOWS: u64 = 12;
 /// It then leads for so long,
@@ -104,6 +105,7 @@ impl Placement {
         &mut self,
         seen: &[Observation],
         around: &Circumstances,
+        loses_packets: bool,
         scoring: &Scoring,
     ) -> Option<Misplacement> {
         self.windows += 1;
@@ -113,8 +115,7 @@ impl Placement {
         self.work.add(Work {
             bytes_per_second: around.bytes_per_second,
             entry_bytes_max: around.entry_bytes_max,
-            feeds_a_member: (seen.iter())
-                .any(|it| it.heartbeats_acknowledged > 0 && around.of(it.member).excuse.is_some()),
+            feeds_a_member: around.feeds_a_member(seen),
             travel_micros: self.to_majority(self.me, |to| travel_micros(of(to)?)),
             commit_micros: self.to_majority(self.me, |to| Some(of(to)?.appends?.p50_micros)),
             slow_commit_micros: self.to_majority(self.me, |to| slow_commit_micros(of(to)?)),
@@ -128,6 +129,10 @@ impl Placement {
             (
                 "links that have got worse",
                 self.worse_links(around, scoring),
+            ),
+            (
+                "packet loss",
+                self.retransmission(around).filter(|_| loses_packets),
             ),
             ("a lack of CPU time", self.starvation(scoring)),
         ];
@@ -245,6 +250,11 @@ impl Placement {
         (self.voters.iter()).all(|&from| self.to_majority(from, |to| loses(from, to)) == Some(1))
     }
 
+    fn retransmission(&self, around: &Circumstances) -> Option<u64> {
+        let distance = self.to_majority(self.me, |to| around.of(to).distance_micros)?;
+        Some(distance.saturating_add(RETRANSMISSION_MICROS))
+    }
+
     fn starvation(&self, scoring: &Scoring) -> Option<u64> {
         let lateness = middle(self.present().map(|work| work.lateness_micros))?;
         (self.reach_micros(self.me)).filter(|_| lateness >= scoring.felt_micros())
@@ -302,8 +312,4 @@ pub(crate) fn travel_micros(follower: &Observation) -> Option<u64> {
 fn slow_commit_micros(follower: &Observation) -> Option<u64> {
     let waiting = follower.lag_ms.saturating_mul(1_000);
     Some(follower.appends?.p95_micros.max(waiting))
-}
-
-fn pair(a: MemberId, b: MemberId) -> (MemberId, MemberId) {
-    (a.min(b), a.max(b))
 }

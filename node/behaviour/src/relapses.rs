@@ -17,7 +17,7 @@ const EPISODES_PER_USUAL: f64 = 8.0;
 /// The usual number is also averaged over so many windows.
 const USUAL_WINDOWS: f64 = 1_800.0;
 /// So many slow windows in a row are no chance, however noisy the others are.
-const LASTING_WINDOWS: usize = 6;
+pub(crate) const LASTING_WINDOWS: usize = 6;
 /// Recurring slowness has ended after so many good windows.
 const ENDED_WINDOWS: u32 = 12;
 

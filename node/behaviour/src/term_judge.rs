@@ -1,13 +1,16 @@
 //! Judges the windows of one term. It adds what one window can't show to the rules of [`crate::judge_window`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::circumstances::{Circumstances, Excuse};
+use crate::causes::{explain, in_first_rules, judge_lapse};
+use crate::circumstances::{Circumstances, Excuse, Restart};
+use crate::clocks::{CLOCK_DIFFERENCE_MAX_MS, agreed_offset_ms};
 use crate::judge::{Allowances, TimingLimits, is_slower_than_others, judge_with, sync_micros};
+use crate::links::Links;
 use crate::observation::{MemberId, Observation, Report};
 use crate::placement::{Mandate, Misplacement, Placement};
 use crate::recent::Recent;
-use crate::relapses::{Relapses, slow_micros};
+use crate::relapses::{LASTING_WINDOWS, Relapses, slow_micros};
 use crate::score::FAST_FIT_MAX;
 use crate::scoring::Scoring;
 use crate::shedding::{Felt, Shedder};
@@ -15,6 +18,9 @@ use crate::verdict::{Reason, Verdict};
 
 /// A disk is known to be fast if it was in each of so many windows with a sync.
 const STEADY_WINDOWS: usize = 10;
+/// A wrong clock is recorded in the third window, and then only once in so many, so that an idle cluster stays calm.
+const CLOCK_WINDOWS: usize = 60;
+const FIRST_CLOCK_WINDOW: usize = 3;
 
 /// A leader creates it when it is elected.
 #[derive(Debug, Clone, Default)]
@@ -28,6 +34,12 @@ pub struct TermJudge {
     /// The reports of the last window.
     reports: BTreeMap<MemberId, Report>,
     syncs: BTreeMap<MemberId, Recent<u64, STEADY_WINDOWS>>,
+    links: Links,
+    /// For how many windows in a row each member has had slow links, and a wrong clock.
+    slow_links: BTreeMap<MemberId, usize>,
+    wrong_clocks: BTreeMap<MemberId, usize>,
+    /// The members that have paid for an absence in this term.
+    were_absent: BTreeSet<MemberId>,
 }
 
 impl TermJudge {
@@ -38,6 +50,7 @@ impl TermJudge {
             me,
             places_leader,
             placement: Placement::new(me, mandate),
+            links: Links::new(me),
             ..Self::default()
         }
     }
@@ -51,7 +64,9 @@ impl TermJudge {
         scoring: &Scoring,
     ) -> Vec<Verdict> {
         let seen = &self.completed(seen);
-        let found = self.placement.on_window(seen, around, scoring);
+        self.links.on_window(seen, around, scoring);
+        let loses_packets = self.links.loses_packets(self.me);
+        let found = (self.placement).on_window(seen, around, loses_packets, scoring);
         self.shedder.on_window(seen, around, limits, scoring);
         let own_micros = found.as_ref().map_or(0, |found| found.own_micros);
         let late_micros = |one: &Observation| match around.is_busy(one.member, scoring) {
@@ -64,29 +79,50 @@ impl TermJudge {
             late_micros: seen.iter().map(|it| (it.member, late_micros(it))).collect(),
             steady_sync_micros: self.steadiest_sync(seen, around),
         };
-        let all = judge_with(seen, |_| true, &allowances, limits, scoring);
-        let of = |member| all.iter().filter(move |it| it.member == member);
+        let mut all = judge_with(seen, |_| true, &allowances, limits, scoring);
+        for one in seen.iter().filter(|it| !it.is_leader) {
+            self.links.excuse(one, &mut all);
+        }
         let judged = (seen.iter()).filter(|it| around.of(it.member).excuse.is_none());
         self.relapses.on_window(&Vec::from_iter(judged), &all);
+        self.misplacement =
+            found.filter(|found| self.places_leader && !self.placement.tolerates(found, scoring));
         let mut verdicts = Vec::new();
         for one in seen {
-            let mut own = Vec::from_iter(of(one.member).cloned());
-            if !has_worse_links(one, around, scoring) {
-                own.retain(|it| !matches!(it.reason, Reason::SlowLinks { .. }));
-            }
+            let mut own = Vec::from_iter(all.iter().filter(|it| it.member == one.member).cloned());
+            self.weigh_slow_links(one, around, scoring, &mut own);
             match around.of(one.member).excuse {
-                Some(excuse) => apply_excuse(excuse, &mut own),
-                None => self.weigh_slowness(one.member, around, &mut own),
+                Some(excuse) => apply_excuse(excuse, around.of(one.member).last_restart, &mut own),
+                None => self.weigh_slowness(one, around, scoring, &mut own),
+            }
+            if let Some(found) = self
+                .misplacement
+                .as_ref()
+                .filter(|_| one.is_leader && !loses_packets)
+            {
+                own.insert(0, neutral(self.me, self.placement.reason(found)));
+            }
+            explain(one, around, scoring, &mut own);
+            self.add_findings(one, seen, around, scoring, &mut own);
+            if around.has_first_rules {
+                let older = |it: Verdict| {
+                    Some(Verdict {
+                        reason: in_first_rules(it.reason)?,
+                        ..it
+                    })
+                };
+                own = own.into_iter().filter_map(older).collect();
             }
             verdicts.extend((own.is_empty()).then(|| neutral(one.member, Reason::NotMeasured)));
             verdicts.extend(own);
         }
-        self.misplacement =
-            found.filter(|found| self.places_leader && !self.placement.tolerates(found, scoring));
-        if let Some(found) = &self.misplacement {
-            verdicts.insert(0, neutral(self.me, self.placement.reason(found)));
-        }
         verdicts
+    }
+
+    /// Returns true if the member has paid for an absence in this term.
+    #[must_use]
+    pub fn was_absent(&self, member: MemberId) -> bool {
+        self.were_absent.contains(&member)
     }
 
     /// Returns the finding of the last window that other voters would lead better.
@@ -130,20 +166,111 @@ impl TermJudge {
         seen
     }
 
-    /// Slowness that may be chance costs nothing, and doesn't keep a member from recovering. The verdict on slowness
+    /// Slowness that may be chance costs nothing, and leaves a member fit to lead. The verdict on slowness
     /// that recurs also stands between its episodes.
-    fn weigh_slowness(&self, member: MemberId, around: &Circumstances, own: &mut Vec<Verdict>) {
+    fn weigh_slowness(
+        &self,
+        one: &Observation,
+        around: &Circumstances,
+        scoring: &Scoring,
+        own: &mut Vec<Verdict>,
+    ) {
+        let member = one.member;
         match own.iter().position(|it| slow_micros(it).is_some()) {
             Some(_) if self.relapses.is_confirmed(member) => {}
-            Some(at) if around.of(member).score.fast() <= FAST_FIT_MAX => own[at].points = 0,
+            Some(at) if around.of(member).score.fast() < FAST_FIT_MAX / 4 => own[at].points = 0,
             Some(at) => drop(own.remove(at)),
             None => {
                 if let Some(reason) = self.relapses.recurring(member) {
-                    own.retain(|it| !is_health(&it.reason));
+                    own.retain(|it| !it.reason.is_health());
                     own.push(neutral(member, reason.clone()));
                 }
             }
         }
+        // A window whose only problem is excused earns the usual reward.
+        let reason = match one.heartbeats_acknowledged {
+            _ if !own.is_empty() => return,
+            _ if one.is_leader => Reason::Led,
+            0 => return,
+            acknowledged => Reason::AcknowledgedInTime { acknowledged },
+        };
+        let points = scoring.points.healthy;
+        own.push(Verdict {
+            member,
+            points,
+            reason,
+        });
+    }
+
+    /// A follower's links count as slow only if they have got worse, and stay so.
+    fn weigh_slow_links(
+        &mut self,
+        one: &Observation,
+        around: &Circumstances,
+        scoring: &Scoring,
+        own: &mut Vec<Verdict>,
+    ) {
+        let is_about_links = |it: &Verdict| matches!(it.reason, Reason::SlowLinks { .. });
+        let are_slow = own.iter().any(is_about_links) && has_worse_links(one, around, scoring);
+        if count_run(&mut self.slow_links, one.member, are_slow) < LASTING_WINDOWS {
+            own.retain(|it| !is_about_links(it));
+        }
+    }
+
+    /// Adds the verdicts on a member's links, its lost leadership and its clock.
+    fn add_findings(
+        &mut self,
+        one: &Observation,
+        seen: &[Observation],
+        around: &Circumstances,
+        scoring: &Scoring,
+        own: &mut Vec<Verdict>,
+    ) {
+        let (member, situation) = (one.member, around.of(one.member));
+        let mut found = self.links.verdicts(member, seen, scoring);
+        if let Some(loss) = found.first_mut().filter(|it| it.is_slow()) {
+            // The loss takes the place of its symptoms, and costs as much as the worst of them.
+            let is_symptom = |it: &mut Verdict| {
+                it.reason.is_slowness() && !matches!(it.reason, Reason::SlowDisk { .. })
+            };
+            loss.points = own
+                .extract_if(.., is_symptom)
+                .fold(loss.points, |worst, it| worst.min(it.points));
+        }
+        if let Some(lapse) = situation.lapse {
+            own.retain(|it| {
+                !matches!(
+                    it.reason,
+                    Reason::HeartbeatsMissed { .. } | Reason::Unreachable { .. }
+                )
+            });
+            let (points, reason) = judge_lapse(lapse, !self.were_absent.insert(member), scoring);
+            found.push(Verdict {
+                member,
+                points,
+                reason,
+            });
+        }
+        if own
+            .iter()
+            .any(|it| matches!(it.reason, Reason::Unreachable { .. }))
+        {
+            self.were_absent.insert(member);
+        }
+        if found.iter().any(|it| it.points < 0) {
+            own.retain(|it| !it.reason.is_health());
+        }
+        let agreed = agreed_offset_ms(around.members.values().filter_map(|it| it.clock_offset_ms));
+        let offset = situation
+            .clock_offset_ms
+            .zip(agreed)
+            .map(|(own, agreed)| own.saturating_sub(agreed));
+        let offset = offset.filter(|it| it.unsigned_abs() > CLOCK_DIFFERENCE_MAX_MS);
+        let windows = count_run(&mut self.wrong_clocks, member, offset.is_some());
+        if let Some(offset_ms) = offset.filter(|_| windows % CLOCK_WINDOWS == FIRST_CLOCK_WINDOW) {
+            found.push(neutral(member, Reason::WrongClock { offset_ms }));
+        }
+        own.extend(found);
     }
 
     /// Returns the longest recent sync of the voter for which that is shortest.
@@ -167,16 +294,21 @@ fn has_worse_links(follower: &Observation, around: &Circumstances, scoring: &Sco
         && !around.is_busy(follower.member, scoring)
 }
 
-fn apply_excuse(excuse: Excuse, verdicts: &mut Vec<Verdict>) {
+fn apply_excuse(excuse: Excuse, last_restart: Restart, verdicts: &mut Vec<Verdict>) {
+    let forgives_snapshot = excuse == Excuse::Joins || last_restart == Restart::Planned;
     verdicts.retain(|it| {
-        let is_forgiven =
-            excuse == Excuse::Joins && matches!(it.reason, Reason::SnapshotNeeded { .. });
-        !(is_forgiven || it.reason.is_slowness() || is_health(&it.reason))
+        let is_forgiven = forgives_snapshot && matches!(it.reason, Reason::SnapshotNeeded { .. });
+        !(is_forgiven || it.reason.is_slowness() || it.reason.is_health())
     });
 }
 
-fn is_health(reason: &Reason) -> bool {
-    matches!(reason, Reason::AcknowledgedInTime { .. } | Reason::Led)
+/// Returns for how many windows in a row something has held for a member.
+fn count_run(runs: &mut BTreeMap<MemberId, usize>, member: MemberId, holds: bool) -> usize {
+    let before = runs.remove(&member).unwrap_or(0);
+    match holds {
+        true => *runs.entry(member).or_insert(before + 1),
+        false => 0,
+    }
 }
 
 fn neutral(member: MemberId, reason: Reason) -> Verdict {

@@ -217,6 +217,11 @@ impl Reason {
         }
     }
 
+    /// Returns true for the reward of a window without problems.
+    pub(crate) fn is_health(&self) -> bool {
+        matches!(self, Self::AcknowledgedInTime { .. } | Self::Led)
+    }
+
     /// Returns true if this reason means that the member is currently slow.
     #[must_use]
     pub fn is_slowness(&self) -> bool {
@@ -280,8 +285,8 @@ impl Kind {
 
 impl Verdict {
     /// Returns true if this verdict increases the member's fast score. Missed heartbeats without a
-    /// penalty don't: either all followers missed some, which is the leader's problem, or the
-    /// cluster's settings assign them no points ([`crate::Points::missed`]).
+    /// penalty don't: either the leader or the link may have lost them, or the cluster's settings
+    /// assign them no points ([`crate::Points::missed`]).
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let is_shared = self.points == 0 && matches!(self.reason, Reason::HeartbeatsMissed { .. });

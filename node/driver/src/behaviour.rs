@@ -4,10 +4,13 @@
 //!
 //! The driver passes it the same events as Raft.
 
+mod acquaintances;
 mod arrivals;
 mod hand_over;
 mod held;
 mod judging;
+mod lapses;
+mod overdue;
 mod own_disk;
 mod own_service;
 mod surroundings;
@@ -21,12 +24,16 @@ use raftery_behaviour::{
 };
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{
-    Instant, MemberId, PeerMessage, PersistBatch, PersistSeq, ProposeError, Raft, Status, Timers,
+    Instant, MemberId, MessageBody, PeerMessage, PersistBatch, PersistSeq, ProposeError, Raft,
+    Status, Timers,
 };
 use raftery_state::Settings;
 
+use self::acquaintances::Acquaintances;
 use self::hand_over::HandOver;
 use self::judging::{MemberJudge, behaviour_id};
+use self::lapses::Lapses;
+use self::overdue::OverduePings;
 use self::own_disk::OwnDiskMonitor;
 use self::own_service::OwnService;
 use self::timing::TimerAdjuster;
@@ -44,6 +51,8 @@ pub(crate) struct BehaviourTracker {
     timing: TimerAdjuster,
     own_disk: OwnDiskMonitor,
     hand_over: HandOver,
+    lapses: Lapses,
+    overdue: OverduePings,
     /// The other voters as of this member's last window as the leader, the best successor first.
     preferred: Vec<MemberId>,
     pub(crate) service: OwnService,
@@ -73,6 +82,8 @@ impl BehaviourTracker {
             timing: TimerAdjuster::new(started.term, ceiling, is_adaptive),
             own_disk: OwnDiskMonitor::default(),
             hand_over: HandOver::default(),
+            lapses: Lapses::default(),
+            overdue: OverduePings::default(),
             preferred: Vec::new(),
             service: OwnService::default(),
         }
@@ -82,11 +93,15 @@ impl BehaviourTracker {
     pub(crate) fn on_raft_status_changed(&mut self, now: Instant, status: &Status) {
         self.judging.on_raft_status_changed(now, status);
         self.timing.on_raft_status_changed(status);
+        self.overdue.on_members_changed(now, status);
     }
 
     /// Called before a message is sent. If the message is a heartbeat, returns the verdict to send with
     /// it.
     pub(crate) fn on_send(&mut self, now: Instant, message: &PeerMessage) -> Option<VerdictNotice> {
+        if matches!(message.body, MessageBody::TimeoutNow) {
+            self.lapses.on_transfer();
+        }
         self.judging.on_send(now, message)
     }
 
@@ -124,8 +139,24 @@ impl BehaviourTracker {
         self.judging.on_values_repaired(None, values);
     }
 
-    pub(crate) fn on_service(&mut self, from: MemberId, service: Service) {
-        self.judging.on_service(from, service);
+    pub(crate) fn on_service(&mut self, now: Instant, from: MemberId, service: Service) {
+        self.judging.on_service(now, from, service);
+    }
+
+    pub(crate) fn on_missed(&mut self, by: MemberId, peer: MemberId) {
+        self.judging.on_missed(by, peer);
+    }
+
+    pub(crate) fn peers(&mut self) -> &mut Acquaintances {
+        &mut self.judging.peers
+    }
+
+    /// Called in each turn. Returns the peers whose pings have become overdue.
+    pub(crate) fn on_turn(&mut self, now: Instant, raft: &Raft) -> Vec<MemberId> {
+        let interval = (raft.last_id_if_leader()).map(|_| raft.timers().heartbeat_interval);
+        let disk_lag = self.own_disk.behind_majority(now, raft.commit());
+        self.lapses.on_turn(now, interval, disk_lag);
+        self.overdue.take_overdue(now)
     }
 
     pub(crate) fn on_mandate(&mut self, mandate: Mandate) {
@@ -152,17 +183,18 @@ impl BehaviourTracker {
     }
 
     pub(crate) fn distance_to(&self, peer: MemberId) -> Duration {
-        self.judging.distance_to(peer)
+        self.judging.peers.distance_to(peer).unwrap_or_default()
     }
 
     pub(crate) fn distance_to_majority(&self) -> Duration {
-        self.judging.distance_to_majority()
+        self.judging.peers.distance_to_majority()
     }
 
     /// Called when a peer has answered a ping, after the time `took`.
     pub(crate) fn on_ping_answered(&mut self, now: Instant, peer: MemberId, took: Duration) {
         self.judging.on_round_trip(now, peer, took);
         self.timing.on_ping_answered(peer, took);
+        self.overdue.on_answered(now, peer);
     }
 
     /// Called when an event of `peer` is known that costs or earns it points.
@@ -171,8 +203,8 @@ impl BehaviourTracker {
     }
 
     /// Called when a peer has connected. `start` is the ID of its node's present start.
-    pub(crate) fn on_peer_connected(&mut self, peer: MemberId, start: u64) {
-        self.judging.on_peer_connected(peer, start);
+    pub(crate) fn on_peer_connected(&mut self, now: Instant, peer: MemberId, start: u64) {
+        self.judging.on_peer_connected(now, peer, start);
     }
 
     /// Ends the measuring window if it is over. A leader judges only if the cluster is open and an entry
@@ -199,7 +231,11 @@ impl BehaviourTracker {
                 .judging
                 .end_follower_window(now, oldest_write, timers, scoring);
             return report.map(|(leader, report)| {
-                WindowEnd::Report(leader, report, self.service.end_window(now))
+                WindowEnd::Report(
+                    leader,
+                    report,
+                    self.service.end_window(now, self.lapses.take()),
+                )
             });
         }
         let status = raft.status();
@@ -207,7 +243,11 @@ impl BehaviourTracker {
             return None;
         }
         let judging = &mut self.judging;
-        judging.on_service(self.me, self.service.end_window(now));
+        judging.on_service(
+            now,
+            self.me,
+            self.service.end_window(now, self.lapses.take()),
+        );
         let batch =
             judging.judge_members(now, &status, oldest_write, timers, settings, at_unix_ms)?;
         if let Some(limit) = self.timing.silence_limit(now, &batch.intervals) {
@@ -292,7 +332,7 @@ impl BehaviourTracker {
         let reach_max = reach_max.saturating_mul(scoring.slow_ratio.into());
         let is_better = |id| match self.misplacement() {
             Some(found) => found.better.contains(&behaviour_id(id)),
-            None => self.judging.was_slow() && self.reach_micros(id) <= reach_max,
+            None => self.judging.has_slow_disk() && self.reach_micros(id) <= reach_max,
         };
         let best = (preferred.iter().copied())
             .find(|id| is_better(*id) && can_lead(*id) && is_caught_up(&status, *id));
@@ -322,6 +362,7 @@ impl BehaviourTracker {
             return None;
         }
         self.own_disk.on_stepped_down(now);
+        self.lapses.on_stepped_down();
         Some((self.own_disk.oldest_write_age(now), raft.resign(now)))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftery_behaviour::Score;
+use raftery_behaviour::{Obstacle, Score};
 use raftery_raft::{
     ConfChange, DiskRollback, Entry, Instant, LogId, LogIndex, MemberId, PeerMessage, PersistSeq,
     ProposeError, StepError, Term, TransferError,
@@ -36,6 +36,8 @@ pub enum Input<C: Clients> {
     // From the clock.
     /// Lets Raft's timers expire. It belongs into each turn, before the inputs of peers.
     Tick,
+    /// A timer of this process has fired so late. It belongs into each second.
+    TimerDelay(Duration),
 
     // From clients and administrators.
     /// Appends a command to the log, through the leader if another member leads.
@@ -56,6 +58,8 @@ pub enum Input<C: Clients> {
     AcceptLoss,
     /// The load of this member's clients in the last second.
     ClientLoad(u64),
+    /// This member was asked to stop, and does so soon.
+    Stopping,
 
     // From peers. `Outgoing::into_input` returns most of these.
     /// A Raft message without a stamp.
@@ -91,6 +95,10 @@ pub enum Input<C: Clients> {
     ConnectionRefused(MemberId),
     /// The peer has answered a ping after this time.
     PingAnswered(MemberId, Duration),
+    /// Why this member cannot connect to the peer, if that is known.
+    Obstacle(MemberId, Option<Obstacle>),
+    /// The peer's wall clock is so many milliseconds ahead of this member's.
+    PeerClock(MemberId, i64),
     /// Whether the peer's disk is full.
     PeerSpace(MemberId, bool),
     /// Whether the peer's store has lost values.
@@ -214,11 +222,11 @@ macro_rules! input_kinds {
 }
 
 input_kinds! {
-    Leaderships Quarantine StoredEvidence Copied Restarted Tick
+    Leaderships Quarantine StoredEvidence Copied Restarted Tick TimerDelay Stopping
     Propose Read Renew ChangeMembers RaiseClusterVersion TransferLeader ChooseLeader AcceptLoss ClientLoad
     Message Stamped Snapshot Forwarded LateRenewals Refused RenewedBy Report Note
     StreamOpened PeerCommitted Connected Disconnected ConnectionRefused PingAnswered PeerSpace DataArriving Receiving
-    PeerDamage PeerHolds Witnessed RollbackClaimed RemovalClaimed
+    Obstacle PeerClock PeerDamage PeerHolds Witnessed RollbackClaimed RemovalClaimed
     Durable Stored OldEntries SnapshotSent SpaceChanged ValuesRepaired FreeSpace
     Applied Renewed ApplyProgress Installed MembersChanged SettingsChanged ScoresChanged
     StageSealed StageAdopted

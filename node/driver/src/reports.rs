@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raftery_behaviour::{Felt, LeaderRating, Mandate, Report, Verdict, Window};
-use raftery_raft::{LogId, Term};
+use raftery_behaviour::{Felt, Lapse, LeaderRating, Mandate, Report, Verdict, Window};
+use raftery_raft::{LogId, MemberId, Term};
 
 /// A verdict that the leader sends to the judged member.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,6 +40,10 @@ pub enum Note {
     TakeOver(Mandate),
     /// From the leader: see [`raftery_raft::Raft::announce`].
     Durable(LogId),
+    /// To all members, when the sender begins to stop as it was asked to.
+    Stopping,
+    /// To the leader, while the sender's pings to this member are overdue.
+    Misses(MemberId),
 }
 
 /// How a member has served its clients in one window.
@@ -51,6 +55,12 @@ pub struct Service {
     pub wait_micros: u64,
     /// Whether this is the first window after a restart. The leader may not have known the earlier process.
     pub has_restarted: bool,
+    /// Whether the earlier process had stopped as it was asked to.
+    pub was_planned: bool,
+    /// See [`raftery_behaviour::Situation::timer_delay_micros`].
+    pub timer_delay_micros: u64,
+    /// Why it has just lost its leadership.
+    pub lapse: Option<Lapse>,
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

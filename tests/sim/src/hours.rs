@@ -14,6 +14,7 @@ use fastrand::Rng;
 use raftery_behaviour::Score;
 use raftery_driver::Response;
 use raftery_raft::{ConfChange, Instant, MemberId};
+use raftery_state::ClusterVersion;
 
 use self::host::{Call, Event, Input, Node};
 pub use self::machine::{Machine, Noise, Rhythm};
@@ -34,6 +35,8 @@ pub struct Cluster {
     pub value_bytes: usize,
     /// Whether the members that start from now on place the leader.
     pub places_leader: bool,
+    /// The cluster version of the members that start from now on.
+    pub version: ClusterVersion,
     /// The members that report a damaged store.
     pub damaged: Vec<usize>,
     /// The events since this value was last taken.
@@ -86,6 +89,7 @@ impl Cluster {
             call_every: Some(Duration::from_millis(25)),
             value_bytes: 100,
             places_leader: true,
+            version: ClusterVersion::HIGHEST,
             damaged: Vec::new(),
             seen: Seen::default(),
             now: Instant::default(),
@@ -167,8 +171,9 @@ impl Cluster {
         self.input(self.leader(), Input::ChooseLeader(id(to)));
     }
 
-    /// Stops a member, which first passes leadership on.
+    /// Stops a member, which first announces that and passes leadership on.
     pub fn stop(&mut self, member: usize) {
+        self.input(member, Input::Stopping);
         let driver = self.nodes[member].driver.as_ref();
         if let Some(to) = driver.and_then(|it| it.successors().first().copied()) {
             self.input(member, Input::TransferLeader(to));

@@ -2,13 +2,13 @@
 //! measurements become a report to the leader. The leader combines its own measurements with these
 //! reports in a batch for the ledger, with a verdict for each member.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raftery_behaviour::{
     self as behaviour, Calm, Event, Events, LeaderRating, LeaderRatings, LocalMonitor, Mandate,
-    Observation, Observer, Report, Rules, Scoring, TermJudge, TimingLimits, Verdict, Window,
+    Observation, Observer, Reason, Report, Rules, Scoring, TermJudge, TimingLimits, Verdict,
+    Window,
 };
 use raftery_ledger::LedgerBatch;
 use raftery_raft::{
@@ -16,16 +16,14 @@ use raftery_raft::{
 };
 use raftery_state::{ClusterVersion, Settings};
 
+use super::acquaintances::Acquaintances;
 use super::held::HeldWindows;
 use super::surroundings::Surroundings;
-use crate::highest::Highest;
 use crate::reports::{FollowerReport, Service, VerdictNotice};
 
 /// The window of a term in which the leader judges the previous leader. By then, the followers have
 /// reported how they rated that leader.
 const FORMER_LEADER_JUDGED_IN: Window = Window(3);
-/// A link that stays slow for one to two of these periods counts as a distance.
-const DISTANCE_PERIOD: Duration = Duration::from_hours(1);
 
 /// Measures and judges the behaviour of members.
 #[derive(Debug)]
@@ -42,10 +40,7 @@ pub(super) struct MemberJudge {
     leading: Option<LeaderState>,
     /// The term in which the leader asked this member to take over.
     asked_to_lead_in: Option<Term>,
-    /// The ID of each peer's latest known start.
-    starts: BTreeMap<MemberId, u64>,
-    /// The shortest round trip to each peer's present process.
-    distances: BTreeMap<MemberId, Highest<Reverse<Duration>>>,
+    pub(super) peers: Acquaintances,
     /// Why the leader of this term has asked this member to take over.
     mandate: Option<(Term, Mandate)>,
     /// The damaged values that members have fetched, until they are in a batch or in this member's report.
@@ -67,8 +62,8 @@ struct LeaderState {
     recorded_scoring: Option<Scoring>,
     /// The leader's own events in the present window.
     events: Events,
-    /// Whether the leader was slow in the last window.
-    was_slow: bool,
+    /// Whether the leader's disk was slow in the last window.
+    has_slow_disk: bool,
     judge: TermJudge,
     surroundings: Surroundings,
     calm: Calm,
@@ -98,8 +93,7 @@ impl MemberJudge {
             began: Instant::default(),
             leading: None,
             asked_to_lead_in: None,
-            starts: BTreeMap::new(),
-            distances: BTreeMap::new(),
+            peers: Acquaintances::default(),
             mandate: None,
             repaired_values: BTreeMap::new(),
             places_leader: true,
@@ -112,9 +106,7 @@ impl MemberJudge {
             self.meter.on_leader_changed();
             self.began = now;
         }
-        self.starts.retain(|id, _| status.membership.contains(*id));
-        self.distances
-            .retain(|id, _| status.membership.contains(*id));
+        self.peers.on_members_changed(status);
         (self.repaired_values).retain(|id, _| status.membership.contains(*id));
         let is_new_term = self.term != status.term;
         (self.term, self.leader) = (status.term, status.leader);
@@ -133,7 +125,7 @@ impl MemberJudge {
                 unconfirmed_verdicts: BTreeMap::new(),
                 former_leader_ratings: before.map(|view| (self.me, view)).into_iter().collect(),
                 recorded_scoring: None,
-                was_slow: false,
+                has_slow_disk: false,
                 judge: TermJudge::new(behaviour_id(self.me), mandate, self.places_leader),
                 surroundings: Surroundings::default(),
                 calm: Calm::default(),
@@ -256,22 +248,14 @@ impl MemberJudge {
     /// Called when a peer has answered after the time `took`.
     pub(super) fn on_round_trip(&mut self, now: Instant, peer: MemberId, took: Duration) {
         self.meter.on_round_trip(behaviour_id(peer), took);
-        let distance = self.distances.entry(peer).or_default();
-        distance.add(now, DISTANCE_PERIOD, Reverse(took));
+        self.peers.on_round_trip(now, peer, took);
     }
 
-    /// Returns the round trip to a peer, without queues.
-    pub(super) fn distance_to(&self, peer: MemberId) -> Duration {
-        let shortest = self.distances.get(&peer).and_then(Highest::get);
-        shortest.unwrap_or_default().0
-    }
-
-    /// Returns the round trip to the nearer half of the peers, without queues.
-    pub(super) fn distance_to_majority(&self) -> Duration {
-        let mut longest_first = Vec::from_iter(self.distances.values().filter_map(Highest::get));
-        longest_first.sort_unstable();
-        let middle = longest_first.get(longest_first.len() / 2);
-        middle.map_or(Duration::ZERO, |it| it.0)
+    /// Called when a follower, or this member, tells that its pings to `peer` are overdue.
+    pub(super) fn on_missed(&mut self, by: MemberId, peer: MemberId) {
+        if let Some(leading) = &mut self.leading {
+            (leading.surroundings.misses).insert((behaviour_id(by), behaviour_id(peer)));
+        }
     }
 
     pub(super) fn on_write(&mut self, entries: &[Entry]) {
@@ -291,7 +275,10 @@ impl MemberJudge {
     }
 
     /// Called with the service of a follower, or with that of this member.
-    pub(super) fn on_service(&mut self, from: MemberId, service: Service) {
+    pub(super) fn on_service(&mut self, now: Instant, from: MemberId, service: Service) {
+        if service.has_restarted {
+            (self.peers.lives).on_restart_reported(now.0, behaviour_id(from), service.was_planned);
+        }
         let Some(leading) = &mut self.leading else {
             return;
         };
@@ -308,9 +295,9 @@ impl MemberJudge {
         Some(&self.leading.as_ref()?.judge)
     }
 
-    /// Returns true if this member leads, and was slow in the last window.
-    pub(super) fn was_slow(&self) -> bool {
-        (self.leading.as_ref()).is_some_and(|leading| leading.was_slow)
+    /// Returns true if this member leads, and its disk was slow in the last window.
+    pub(super) fn has_slow_disk(&self) -> bool {
+        (self.leading.as_ref()).is_some_and(|leading| leading.has_slow_disk)
     }
 
     /// Called when a follower's report has arrived.
@@ -341,17 +328,14 @@ impl MemberJudge {
     }
 
     /// Called when a peer has connected. Another start ID than before means that the peer was restarted.
-    pub(super) fn on_peer_connected(&mut self, peer: MemberId, start: u64) {
+    pub(super) fn on_peer_connected(&mut self, now: Instant, peer: MemberId, start: u64) {
         if let Some(leading) = &mut self.leading
             && let Some(verdict) = leading.unconfirmed_verdicts.get_mut(&peer)
         {
             // The heartbeat that carried the verdict may be lost with the earlier connection.
             verdict.sent_with = None;
         }
-        let before = self.starts.insert(peer, start);
-        if before.is_some_and(|before| before != start) {
-            // It may run somewhere else now.
-            self.distances.remove(&peer);
+        if self.peers.on_connected(now, peer, start) {
             self.on_event(peer, Event::Restarted);
         }
     }
@@ -440,20 +424,38 @@ impl MemberJudge {
         let events = std::mem::take(&mut leading.events);
         let mut observations = vec![Observation::of_leader(behaviour_id(self.me), events, own)];
         observations.extend(leading.observer.finish_window(now.0));
-        let distance = |id| Some(self.distances.get(&id)?.get()?.0);
         let timeout = self.limits.election_timeout;
-        let around = (leading.surroundings).end_window(now, took, status, timeout, distance);
+        let known = |id| {
+            let mut situation = self.peers.situation(now, id, took + timeout);
+            // The clocks of all others are measured against this one, as long as they respond.
+            let responds = |it: &Observation| it.member.0 == id.0 && it.heartbeats_acknowledged > 0;
+            situation.clock_offset_ms = match id == self.me {
+                true => Some(0),
+                false => (situation.clock_offset_ms).filter(|_| observations.iter().any(responds)),
+            };
+            situation
+        };
+        let mut around = (leading.surroundings).end_window(now, took, status, timeout, known);
+        around.has_first_rules = settings.cluster_version < ClusterVersion::NAMES_CAUSES;
         let mut verdicts = (leading.judge).judge(&observations, &around, &self.limits, scoring);
-        leading.was_slow = (verdicts.iter()).any(|it| it.member.0 == self.me.0 && it.is_slow());
+        leading.has_slow_disk = (verdicts.iter())
+            .any(|it| it.member.0 == self.me.0 && matches!(it.reason, Reason::SlowDisk { .. }));
         if leading.window == FORMER_LEADER_JUDGED_IN {
             let views: Vec<_> = leading.former_leader_ratings.values().copied().collect();
-            verdicts.extend(behaviour::judge_former_leader(&views, scoring));
+            // The last window of a leader that failed is slow, too, and it has paid for that.
+            let is_repeated = |it: &Verdict| {
+                matches!(it.reason, Reason::JudgedByFollowers { slow: 1, .. })
+                    && leading.judge.was_absent(it.member)
+            };
+            verdicts.extend(
+                behaviour::judge_former_leader(&views, scoring).filter(|it| !is_repeated(it)),
+            );
         }
         if settings.cluster_version >= ClusterVersion::REPAIRS_VALUES {
             verdicts.extend(self.repaired_values.iter().map(|(id, values)| Verdict {
                 member: behaviour_id(*id),
                 points: 0,
-                reason: behaviour::Reason::ValuesRepaired { values: *values },
+                reason: Reason::ValuesRepaired { values: *values },
             }));
         }
         leading.calm.on_window(&observations, &verdicts, scoring);
@@ -462,7 +464,11 @@ impl MemberJudge {
             .map(Observation::for_ledger)
             .collect();
         Some(LedgerBatch {
-            rules: Rules::HIGHEST,
+            rules: if around.has_first_rules {
+                Rules::FIRST
+            } else {
+                Rules::CAUSES
+            },
             term: self.term.0,
             window: leading.window,
             at_unix_ms,
@@ -484,7 +490,7 @@ impl MemberJudge {
         leading.recorded_scoring = Some(scoring);
         for verdict in verdicts {
             let member = MemberId(verdict.member.0);
-            if let behaviour::Reason::ValuesRepaired { .. } = verdict.reason {
+            if let Reason::ValuesRepaired { .. } = verdict.reason {
                 self.repaired_values.remove(&member);
             }
             let unconfirmed = UnconfirmedVerdict {

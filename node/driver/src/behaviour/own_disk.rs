@@ -71,8 +71,13 @@ impl OwnDiskMonitor {
         election_timeout: Duration,
     ) -> bool {
         let bound = election_timeout.max(DISK_STALL_MIN) * (1 << self.doublings);
-        let oldest = self.pending.front();
-        oldest.is_some_and(|write| write.last <= commit && now.since(write.since) > bound)
+        self.behind_majority(now, commit) > bound
+    }
+
+    /// Returns the age of the oldest write if a majority has stored its entries without this member, or else zero.
+    pub(super) fn behind_majority(&self, now: Instant, commit: LogIndex) -> Duration {
+        let oldest = self.pending.front().filter(|write| write.last <= commit);
+        oldest.map_or(Duration::ZERO, |write| now.since(write.since))
     }
 
     /// Called when this member has stepped down. The next time, it tolerates longer writes before it

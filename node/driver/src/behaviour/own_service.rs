@@ -1,5 +1,8 @@
 //! Measures how this member serves its clients.
 
+use std::time::Duration;
+
+use raftery_behaviour::Lapse;
 use raftery_raft::{Instant, LogIndex};
 
 use crate::reports::{Service, micros};
@@ -9,11 +12,22 @@ pub(crate) struct OwnService {
     service: Service,
     /// The oldest confirmed index that isn't applied, and when it was confirmed.
     awaited: Option<(LogIndex, Instant)>,
+    /// The last delays of a timer, in microseconds. Their median counts, so that a single pause doesn't.
+    timer_delays: [u64; 3],
 }
 
 impl OwnService {
     pub(crate) fn on_restarted(&mut self) {
         self.service.has_restarted = true;
+    }
+
+    pub(crate) fn on_planned_restart(&mut self) {
+        self.service.was_planned = true;
+    }
+
+    pub(crate) fn on_timer_delay(&mut self, delay: Duration) {
+        self.timer_delays.rotate_right(1);
+        self.timer_delays[0] = micros(delay);
     }
 
     /// The load fades, because the leader's window ends later than this member's.
@@ -31,11 +45,17 @@ impl OwnService {
         self.awaited.take_if(|(index, _)| *index <= applied);
     }
 
-    pub(super) fn end_window(&mut self, now: Instant) -> Service {
+    pub(super) fn end_window(&mut self, now: Instant, lapse: Option<Lapse>) -> Service {
         self.measure_wait(now);
         let ended = std::mem::take(&mut self.service);
         self.service.load = ended.load;
-        ended
+        let mut delays = self.timer_delays;
+        delays.sort_unstable();
+        Service {
+            timer_delay_micros: delays[1],
+            lapse,
+            ..ended
+        }
     }
 
     fn measure_wait(&mut self, now: Instant) {

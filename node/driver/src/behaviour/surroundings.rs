@@ -16,6 +16,7 @@ pub(super) struct Surroundings {
     /// The members whose present start has been counted as a restart.
     pub(super) restarted: BTreeSet<MemberId>,
     pub(super) scores: BTreeMap<behaviour::MemberId, Score>,
+    pub(super) misses: BTreeSet<(behaviour::MemberId, behaviour::MemberId)>,
     services: BTreeMap<MemberId, Service>,
     bytes: u64,
     entry_bytes_max: u64,
@@ -27,7 +28,11 @@ pub(super) struct Surroundings {
 
 impl Surroundings {
     pub(super) fn on_service(&mut self, from: MemberId, service: Service) {
-        self.services.insert(from, service);
+        // Two notes may arrive in one window.
+        let lapse = service
+            .lapse
+            .or(self.services.get(&from).and_then(|it| it.lapse));
+        self.services.insert(from, Service { lapse, ..service });
     }
 
     pub(super) fn on_appended(&mut self, entries: &[Entry]) {
@@ -45,20 +50,20 @@ impl Surroundings {
         }
     }
 
-    /// Ends a window that `took` this long.
+    /// Ends a window that `took` this long. `known` returns what this member knows of another one in any role.
     pub(super) fn end_window(
         &mut self,
         now: Instant,
         took: Duration,
         status: &Status,
         election_timeout: Duration,
-        distance: impl Fn(MemberId) -> Option<Duration>,
+        known: impl Fn(MemberId) -> Situation,
     ) -> Circumstances {
         self.services
             .retain(|id, _| status.membership.contains(*id));
         self.restarted.retain(|id| status.membership.contains(*id));
         let members = status.membership.members().map(|id| {
-            let service = self.services.get(&id).copied().unwrap_or_default();
+            let service = self.services.entry(id).or_default();
             let member = behaviour::MemberId(id.0);
             let situation = Situation {
                 is_voter: status.membership.voters.contains(&id),
@@ -66,7 +71,9 @@ impl Surroundings {
                 score: self.scores.get(&member).copied().unwrap_or_default(),
                 load: service.load,
                 wait_micros: service.wait_micros,
-                distance_micros: distance(id).map(micros),
+                timer_delay_micros: service.timer_delay_micros,
+                lapse: service.lapse.take(),
+                ..known(id)
             };
             (member, situation)
         });
@@ -75,6 +82,8 @@ impl Surroundings {
             bytes_per_second: (std::mem::take(&mut self.bytes) as f64 / took.as_secs_f64()) as u64,
             entry_bytes_max: std::mem::take(&mut self.entry_bytes_max),
             own_lateness_micros: micros(std::mem::take(&mut self.lateness)[1]),
+            misses: std::mem::take(&mut self.misses),
+            has_first_rules: false,
         }
     }
 }

@@ -51,7 +51,13 @@ impl<C: Clients> Driver<C> {
 
     /// Called when `peer` has accepted this member's data stream, before anything is sent on it. `start` identifies
     /// the peer's process. `leader_log_end` is its result of [`Driver::on_stream_opened`].
-    pub fn on_connected(&mut self, peer: MemberId, start: u64, leader_log_end: Option<LogId>) {
+    pub fn on_connected(
+        &mut self,
+        now: Instant,
+        peer: MemberId,
+        start: u64,
+        leader_log_end: Option<LogId>,
+    ) {
         self.claims.on_accepted(peer);
         self.restores.on_connected(peer);
         self.stragglers.on_interrupted(peer);
@@ -60,7 +66,7 @@ impl<C: Clients> Driver<C> {
         } else if let Some(voters) = &mut self.awaited_founders {
             voters.remove(&peer);
         }
-        self.work.behaviour.on_peer_connected(peer, start);
+        self.work.behaviour.on_peer_connected(now, peer, start);
         self.work.lease_clock.on_peer_connected();
     }
 
@@ -89,7 +95,9 @@ impl<C: Clients> Driver<C> {
     /// Called when a note has arrived.
     pub fn on_note(&mut self, now: Instant, from: MemberId, note: Note) {
         match note {
-            Note::Service(service) => self.work.behaviour.on_service(from, service),
+            Note::Service(service) => self.work.behaviour.on_service(now, from, service),
+            Note::Stopping => self.work.behaviour.peers().on_stopping(now, from),
+            Note::Misses(peer) => self.work.behaviour.on_missed(from, peer),
             Note::Durable(last) => self.raft.on_announced(from, last),
             // The heartbeat that has made the leader known may belong to this turn.
             _ if self.raft.status().leader != Some(from) => {}

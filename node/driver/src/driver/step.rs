@@ -17,6 +17,7 @@ impl<C: Clients> Driver<C> {
             Input::Copied => self.restores.on_copied(),
             Input::Restarted => self.on_restarted(),
             Input::Tick => self.tick(now),
+            Input::TimerDelay(delay) => self.work.behaviour.service.on_timer_delay(delay),
 
             Input::Propose(proposal) => self.propose(now, proposal),
             Input::Read(client) => self.read(client),
@@ -36,6 +37,7 @@ impl<C: Clients> Driver<C> {
             }
             Input::AcceptLoss => self.restores.accept_loss(),
             Input::ClientLoad(load) => self.on_client_load(load),
+            Input::Stopping => self.announce_stop(now),
 
             Input::Message(message) => {
                 refusal = (self.on_message(now, message).err()).map(Response::MessageRefused);
@@ -62,10 +64,14 @@ impl<C: Clients> Driver<C> {
                 };
             }
             Input::PeerCommitted(peer, stamp) => self.on_peer_committed(peer, stamp),
-            Input::Connected(peer, start, log_end) => self.on_connected(peer, start, log_end),
+            Input::Connected(peer, start, log_end) => self.on_connected(now, peer, start, log_end),
             Input::Disconnected(peer) => self.on_disconnected(now, peer),
             Input::ConnectionRefused(peer) => self.on_connection_refused(now, peer),
             Input::PingAnswered(peer, took) => self.on_ping_answered(peer, took),
+            Input::Obstacle(peer, it) => self.work.behaviour.peers().of(peer).obstacle = it,
+            Input::PeerClock(peer, offset_ms) => {
+                self.work.behaviour.peers().of(peer).clock_offset_ms = Some(offset_ms);
+            }
             Input::PeerSpace(peer, is_full) => self.on_peer_space(peer, is_full),
             Input::PeerDamage(peer, true) => _ = self.damaged_peers.insert(peer),
             Input::PeerDamage(peer, false) => _ = self.damaged_peers.remove(&peer),

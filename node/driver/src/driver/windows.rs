@@ -57,6 +57,20 @@ impl<C: Clients> Driver<C> {
         self.begin_inquiry();
     }
 
+    /// Called before the first turn if the earlier process has stopped as it was asked to.
+    pub fn on_planned_restart(&mut self) {
+        self.work.behaviour.service.on_planned_restart();
+    }
+
+    /// Tells all members that this one is about to stop, so that its absence counts as planned.
+    pub(super) fn announce_stop(&mut self, now: Instant) {
+        let me = self.work.me;
+        self.work.behaviour.peers().on_stopping(now, me);
+        for peer in self.raft.membership().members().filter(|id| *id != me) {
+            self.work.send_to(peer, Outgoing::Note(Note::Stopping));
+        }
+    }
+
     /// Called about once a second with the [load](behaviour::Situation::load) of this member's clients.
     pub fn on_client_load(&mut self, load: u64) {
         self.work.behaviour.service.on_load(load);
@@ -71,6 +85,17 @@ impl<C: Clients> Driver<C> {
 
     /// Runs the behaviour tracker. The driver calls this each turn.
     pub(super) fn update_behaviour(&mut self, now: Instant, wall_clock_ms: u64) {
+        for peer in self.work.behaviour.on_turn(now, &self.raft) {
+            match self.work.leader {
+                Some(leader) if leader != self.work.me => {
+                    if leader != peer {
+                        self.work
+                            .send_to(leader, Outgoing::Note(Note::Misses(peer)));
+                    }
+                }
+                _ => self.work.behaviour.on_missed(self.work.me, peer),
+            }
+        }
         let behaviour = &mut self.work.behaviour;
         if let Some((stalled_for, successor)) =
             behaviour.step_down_if_disk_stalled(now, &mut self.raft)

@@ -15,6 +15,8 @@ use tracing::{error, warn};
 
 /// The file in the data directory that each start of a member writes.
 pub const BOOT_COUNT_FILE: &str = "boots";
+/// The file with the number of the last start that has ended with a graceful stop.
+pub(crate) const PLANNED_STOP_FILE: &str = "planned-stop";
 const PEER_BOOTS_FILE: &str = "peer-boots";
 /// If all volumes are restored from snapshots that are less than this time apart, none may know a start that another
 /// one has forgotten.
@@ -165,13 +167,18 @@ pub(crate) fn increment_boot_count<F: Fs>(fs: &F, data_dir: &Path) -> io::Result
 /// Returns the number of the starts that are counted.
 pub(crate) fn boot_count<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<u64> {
     let path = data_dir.join(BOOT_COUNT_FILE);
-    let Some(bytes) = small::read(fs, &path)? else {
-        return Ok(0);
-    };
-    parse_boot_count(&bytes).ok_or_else(|| {
-        let what = format!("{} is damaged", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, what)
-    })
+    Ok(small::read_with(fs, &path, parse_boot_count)?.unwrap_or(0))
+}
+
+/// Notes that this start ends with a graceful stop. If the note is lost, the restart may only cost points.
+pub(crate) fn note_planned_stop(data_dir: &Path, boot: Boot) {
+    let _ = std::fs::write(data_dir.join(PLANNED_STOP_FILE), boot.number.to_string());
+}
+
+/// Returns true if the start before this one has ended with a graceful stop.
+pub(crate) fn follows_planned_stop(data_dir: &Path, boot: Boot) -> bool {
+    let noted = std::fs::read(data_dir.join(PLANNED_STOP_FILE)).unwrap_or_default();
+    parse_boot_count(&noted) == Some(boot.number - 1)
 }
 
 fn parse_boot_count(bytes: &[u8]) -> Option<u64> {

@@ -10,6 +10,9 @@ use crate::availability::{Availability, Shedding};
 use crate::error::RequestError;
 use crate::requests::DriverInput;
 
+/// A whole second would keep in step with the periods in which a cgroup is throttled.
+const REPORT_PERIOD: Duration = Duration::from_millis(1_070);
+
 impl Handle {
     /// Returns what this member does with calls that need its data. A node without an identity knows no
     /// leader.
@@ -80,11 +83,13 @@ impl Handle {
         }
     }
 
-    /// Tells the driver the load of this member's clients, until the driver ends.
+    /// Tells the driver the load of this member's clients and the delay of a timer, until the driver ends.
     pub async fn report_client_load(self) {
         while let Some(running) = self.running_cell().get() {
             let (before, since) = (self.accounts().total(), Instant::now());
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            tokio::time::sleep(REPORT_PERIOD).await;
+            let delay = DriverInput::TimerDelay(since.elapsed().saturating_sub(REPORT_PERIOD));
+            let _ = running.driver.inputs.send(delay.into());
             let load = (self.accounts().total() - before).load() / since.elapsed().as_secs_f64();
             let input = DriverInput::ClientLoad(load as u64);
             if running.driver.inputs.send(input.into()).is_err() {

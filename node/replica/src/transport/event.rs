@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftery_behaviour::Obstacle;
 use raftery_driver::{FollowerReport, Note, OwnStatement, Refusal, Stamp};
 use raftery_raft::{DiskRollback, LogId, MemberId, PeerMessage};
 use tokio::sync::oneshot;
@@ -54,6 +55,10 @@ pub enum PeerEvent {
     },
     /// Nothing listens at the address of this peer.
     ConnectionRefused(MemberId),
+    /// An attempt to connect to this peer has failed, for this cause if it is known.
+    Obstacle(MemberId, Option<Obstacle>),
+    /// This peer's wall clock is so many milliseconds ahead.
+    Clock(MemberId, i64),
     /// A note of this peer has arrived.
     Note(MemberId, Note),
     /// A peer has answered a ping.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use raftery_driver::{Lane, PING_INTERVAL, Stamp};
@@ -383,6 +383,14 @@ impl IncomingStream {
                     link = link.or_else(|| self.streams.links.get(self.caller.id));
                     if let Some(link) = &link {
                         link.received_bytes.inc_by(frame.encoded_len() as u64);
+                        if frame.ping != 0 {
+                            link.contact().on_pinged(Instant::now());
+                        }
+                        if (frame.notes.iter())
+                            .any(|it| matches!(it.kind, Some(proto::note::Kind::Stopping(_))))
+                        {
+                            link.contact().on_stopping(Instant::now());
+                        }
                     }
                     if let Err(error) = self.handle_frame(frame).await {
                         return self.refuse(error).await;

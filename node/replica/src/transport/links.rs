@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use raftery_raft::MemberId;
 use tokio::sync::Notify;
 
+use super::contact::{ConnectionFailure, Contact};
 use crate::metrics::steps::Step;
 use crate::metrics::{Counter, Family, Gauge, Histogram, Labels, Metrics, exponential_buckets};
 
@@ -41,6 +42,7 @@ pub(super) struct Link {
     last_start: AtomicU64,
     round_trip_seconds: Histogram,
     round_trips: Mutex<VecDeque<(Instant, Duration)>>,
+    contact: Mutex<Contact>,
 }
 
 impl Links {
@@ -90,6 +92,7 @@ impl Links {
             last_start: AtomicU64::new(0),
             round_trip_seconds: self.round_trip_seconds.get_or_create_owned(&to),
             round_trips: Mutex::default(),
+            contact: Mutex::default(),
         };
         Arc::clone(
             lock(&self.by_peer)
@@ -127,6 +130,14 @@ impl Links {
         self.get(peer).is_some_and(|link| link.is_active.get() > 0)
     }
 
+    pub(crate) fn failure(&self, peer: MemberId) -> Option<ConnectionFailure> {
+        self.get(peer)?.contact().failure()
+    }
+
+    pub(crate) fn clock_offset_ms(&self, peer: MemberId) -> Option<i64> {
+        self.get(peer)?.contact().clock_offset_ms(Instant::now())
+    }
+
     /// etcd writes IDs without leading zeros.
     fn labels(&self, peer: MemberId) -> [Labels; 3] {
         let label = |name, id: MemberId| (name, format!("{:x}", id.0));
@@ -145,6 +156,10 @@ impl Link {
         if self.last_start.swap(start, Ordering::Relaxed) != start {
             self.started.notify_waiters();
         }
+    }
+
+    pub(super) fn contact(&self) -> MutexGuard<'_, Contact> {
+        lock(&self.contact)
     }
 
     pub(super) fn on_round_trip(&self, took: Duration) {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
 use super::connector::PeerConnector;
+use super::contact::Stage;
 use super::incoming::decode_message;
 use super::links::Link;
 use super::refusals::check_version;
@@ -40,6 +41,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// A stream that has worked for this long is replaced without a pause. The peer is probably still there:
 /// connections are closed when a CA is replaced, for instance.
 const HEALTHY_STREAM_MIN: Duration = Duration::from_secs(1);
+/// The driver learns of a change of the peer's clock by at least so many milliseconds.
+const CLOCK_CHANGE_MIN_MS: u64 = 100;
 
 type Queue = mpsc::Receiver<Outgoing>;
 
@@ -71,8 +74,14 @@ impl PeerTask {
         let mut log_limit = LogLimit::default();
         for url in self.urls.iter().cycle() {
             let (began, started) = (clock::now(), self.link.started.notified());
+            let mut stage = Stage::Peer;
             match self
-                .stream(url, &mut queue, &mut control, &mut was_connected)
+                .stream(
+                    url,
+                    (&mut queue, &mut control),
+                    &mut was_connected,
+                    &mut stage,
+                )
                 .await
             {
                 // The peer was removed, or another task connects to its new URL.
@@ -82,6 +91,9 @@ impl PeerTask {
                     if !queue.is_closed() {
                         self.peer_versions.on_disconnected(self.id);
                         self.link.is_active.set(0);
+                        let obstacle =
+                            (self.link.contact()).on_failed(Instant::now(), stage, &reason);
+                        let _ = self.events.try_send(PeerEvent::Obstacle(self.id, obstacle));
                     }
                     self.link.failures.inc();
                     if std::mem::take(&mut was_connected) {
@@ -140,9 +152,9 @@ impl PeerTask {
     async fn stream(
         &self,
         url: &str,
-        queue: &mut Queue,
-        control: &mut Queue,
+        (queue, control): (&mut Queue, &mut Queue),
         was_connected: &mut bool,
+        failed_at: &mut Stage,
     ) -> StreamEnd {
         self.answered.store(0, Ordering::SeqCst);
         let opened = PeerStream::open(&self.connector, url, Lane::Data, self.handshake()).await;
@@ -152,6 +164,7 @@ impl PeerTask {
                 if failure.is_refused {
                     let _ = self.events.try_send(PeerEvent::ConnectionRefused(self.id));
                 }
+                *failed_at = failure.stage;
                 return StreamEnd::Broken(failure.reason);
             }
         };
@@ -202,6 +215,7 @@ impl PeerTask {
                     info!(peer = %self.id, url, "connected to peer");
                 }
                 self.link.is_active.set(1);
+                self.link.contact().on_connected();
                 stream.send_first(first);
                 self.send_queues(url, &mut stream, queue, control).await
             }
@@ -293,6 +307,7 @@ impl PeerTask {
         queue: &mut Queue,
     ) -> StreamEnd {
         let (id, mut is_full, mut is_damaged) = (self.id, None, None);
+        let mut told_offset_ms: Option<i64> = None;
         loop {
             let (notice, round_trip) = match stream.next_notice(queue, &self.link).await {
                 Ok(next) => next,
@@ -307,6 +322,15 @@ impl PeerTask {
                     let grown_bytes = self.shared.memory.grown_bytes();
                     (self.peer_versions).on_ping_answered(id, &notice, grown_bytes);
                     let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
+                    let clocks = [clock::wall_clock_ms(), notice.wall_clock_unix_ms];
+                    let offset = self.link.contact().on_clock(Instant::now(), clocks, took);
+                    let is_news = |ms: &i64| {
+                        told_offset_ms.is_none_or(|told| told.abs_diff(*ms) >= CLOCK_CHANGE_MIN_MS)
+                    };
+                    if let Some(offset_ms) = offset.filter(is_news) {
+                        told_offset_ms = Some(offset_ms);
+                        self.report(PeerEvent::Clock(id, offset_ms)).await;
+                    }
                     if is_full.replace(notice.is_full) != Some(notice.is_full) {
                         let is_full = notice.is_full;
                         self.report(PeerEvent::DiskSpace { id, is_full }).await;
@@ -316,7 +340,7 @@ impl PeerTask {
                             .await;
                     }
                 }
-                Some(_) => (is_full, is_damaged) = (None, None),
+                Some(_) => (is_full, is_damaged, told_offset_ms) = (None, None, None),
                 None => {}
             }
             if let Some(held) = notice.held {

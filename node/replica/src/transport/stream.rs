@@ -8,12 +8,14 @@ use prost::Message;
 use raftery_driver::{Lane, Liveness, Outgoing, PING_INTERVAL, Stamp, VerdictNotice};
 use raftery_proto::peer as proto;
 use raftery_raft::{Instant, PeerMessage, Term};
+use raftery_tls::HandshakeError;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::connector::{PeerConnector, causes, failure_reason};
+use super::contact::Stage;
 use super::links::Link;
 use super::note_codec::encode_note;
 use super::{FRAME_MESSAGES_MAX, codec};
@@ -42,6 +44,7 @@ pub(super) struct OpenFailure {
     pub(super) reason: String,
     /// Whether nothing listens at the address.
     pub(super) is_refused: bool,
+    pub(super) stage: Stage,
 }
 
 impl From<&str> for OpenFailure {
@@ -49,6 +52,7 @@ impl From<&str> for OpenFailure {
         Self {
             reason: reason.to_owned(),
             is_refused: false,
+            stage: Stage::Network,
         }
     }
 }
@@ -59,6 +63,11 @@ impl From<Status> for OpenFailure {
         Self {
             reason: failure_reason(&status),
             is_refused: errors.any(|it| it.kind() == io::ErrorKind::ConnectionRefused),
+            stage: match causes(&status).next() {
+                Some(cause) if HandshakeError::caused(cause) => Stage::Tls,
+                Some(_) => Stage::Network,
+                None => Stage::Peer,
+            },
         }
     }
 }

@@ -17,7 +17,7 @@ use raftery_raft::{
     Term,
 };
 use raftery_state::command::{self, ClientRequestId, Command, NO_CLIENT};
-use raftery_state::{ClusterVersion, LEADERSHIPS_MAX, Leadership, LogRetention, Settings};
+use raftery_state::{LEADERSHIPS_MAX, Leadership, LogRetention, Settings};
 use raftery_store::{PutOp, WriteOp};
 
 use super::{Cluster, Rhythm, id, number};
@@ -30,6 +30,8 @@ const LOG_ENTRIES_KEPT: u64 = 5_000;
 const SNAPSHOT_TIME: Duration = Duration::from_secs(30);
 /// Control messages wait behind the data in a network card's buffer, for at most this time.
 const BUFFER_TIME: Duration = Duration::from_millis(50);
+const TIMER_PERIOD: Duration = Duration::from_millis(1_070);
+const RETRANSMISSION: Duration = Duration::from_millis(200);
 
 type Driver = raftery_driver::Driver<Call>;
 pub(super) type Input = raftery_driver::Input<Call>;
@@ -58,6 +60,8 @@ pub(super) enum Event {
     /// For the process with this number.
     Synced(u64, PersistSeq, Duration),
     SendPings(u64),
+    /// A timer that was due then.
+    Timer(u64, Instant),
     Ping(usize, Instant),
     Pong(usize, Instant, Pong),
     /// On the connection with this number.
@@ -146,7 +150,7 @@ impl Cluster {
         let driver = (node.driver).insert(Box::new(Driver::new(now, timers, parts)));
         let settings = Input::SettingsChanged(Settings {
             is_open: true,
-            cluster_version: ClusterVersion::HIGHEST,
+            cluster_version: self.version,
             ..Settings::default()
         });
         let at_start = Input::at_start(node.leaderships.clone(), None, node.process > 0);
@@ -162,6 +166,7 @@ impl Cluster {
         node.handshakes = Handshakes::new(id(member), node.process);
         let first = now + PING_INTERVAL.mul_f64(self.rng.f64());
         (self.queue).put(first, (member, Event::SendPings(node.process)));
+        (self.queue).put(first, (member, Event::Timer(node.process, first)));
         self.reset_connections(member);
     }
 
@@ -209,6 +214,11 @@ impl Cluster {
                     self.transmit(at, to, Lane::Control, 0, Event::Ping(at, now));
                 }
             }
+            Event::Timer(process, due) if process == node.process => {
+                driver.step(now, Input::TimerDelay(now.since(due)));
+                let next = now + TIMER_PERIOD;
+                self.queue.put(next, (at, Event::Timer(process, next)));
+            }
             Event::Ping(to, sent) => {
                 let mut pong = node.handshakes.pong(driver);
                 pong.is_damaged = self.damaged.contains(&at);
@@ -219,6 +229,8 @@ impl Cluster {
                 for input in node.handshakes.on_pong(id(from), pong) {
                     driver.step(now, input);
                 }
+                let offset_ms = self.machines[from].clock_ms - machine.clock_ms;
+                driver.step(now, Input::PeerClock(id(from), offset_ms));
                 driver.step(now, Input::PingAnswered(id(from), now.since(sent)));
             }
             Event::Message(from, stream, message) => self.receive(at, from, stream, *message),
@@ -235,6 +247,7 @@ impl Cluster {
             | Event::NextCalls
             | Event::Tick(_)
             | Event::Synced(..)
+            | Event::Timer(..)
             | Event::SendPings(_) => {}
         }
     }
@@ -440,10 +453,18 @@ impl Cluster {
     }
 
     fn transmit(&mut self, from: usize, to: usize, lane: Lane, bytes: usize, event: Event) {
-        if self.nodes[from].links[to].0 == 0 {
+        let ends = [(from, to), (to, from)].map(|(at, peer)| (self.machines[at], peer));
+        if self.nodes[from].links[to].0 == 0
+            || ends.iter().any(|(it, peer)| it.cut_from == Some(*peer))
+        {
             return;
         }
         let (now, mut leaves) = (self.now, self.now);
+        for (end, peer) in ends.into_iter().filter(|(it, _)| it.loss_percent > 0) {
+            if end.lossy_to.is_none_or(|it| it == peer) && self.rng.u8(..100) < end.loss_percent {
+                leaves = now + RETRANSMISSION;
+            }
+        }
         for (direction, at) in [from, to].into_iter().enumerate() {
             let (machine, busy) = (&self.machines[at], &mut self.nodes[at].card[direction]);
             leaves = leaves.max(Rhythm::after(machine.cuts, now));

@@ -26,6 +26,14 @@ pub struct Machine {
     pub stops_as_leader: Option<Rhythm>,
     /// When its links hold all messages back.
     pub cuts: Option<Rhythm>,
+    /// So many of a hundred messages on its links hold up their connection for 200 ms,
+    pub loss_percent: u8,
+    /// or only on the link to this member.
+    pub lossy_to: Option<usize>,
+    /// The member to which it has no link.
+    pub cut_from: Option<usize>,
+    /// How far its wall clock is ahead.
+    pub clock_ms: i64,
     /// Whether it receives nothing.
     pub is_deaf: bool,
     /// The load that its member reports.

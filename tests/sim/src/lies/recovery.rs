@@ -260,9 +260,13 @@ impl Cluster<'_> {
                     && !awaits_longer_log
             });
             let supporters = Vec::from_iter(supporters.map(|it| it.0));
+            // A promotion that is only in the candidate's log may have been committed, and so may later writes.
+            let possible = candidate.node.driver.raft().possible_voters();
+            let all_run = self.all_run(membership)
+                && (possible.into_iter()).all(|id| self.members[number(id)].live().is_some());
             supporters.contains(at)
                 && membership.has_quorum(|id| supporters.contains(&number(id)))
-                && (!readmits || (self.all_run(membership) && supporters.len() == voters.len()))
+                && (!readmits || (all_run && supporters.len() == voters.len()))
                 && (others.iter()).all(|(_, other, _)| self.histories.contains(*history, *other))
         })
     }

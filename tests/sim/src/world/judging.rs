@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raftery_behaviour::Obstacle;
 use raftery_raft::{MemberId, Timers};
 
 use super::{BrokenProperty, World};
@@ -25,6 +26,20 @@ impl World<'_> {
         let load = self.rng.u64(0..10_000);
         self.step(id, Input::ClientLoad(load));
         self.step(id, Input::ValuesRepaired(load as u32 % 2));
+        // These only change verdicts.
+        let peer = awake[load as usize % awake.len()];
+        self.step(id, Input::TimerDelay(Duration::from_micros(load * 5)));
+        self.step(id, Input::PeerClock(peer, load as i64));
+        self.step(
+            id,
+            Input::Obstacle(
+                peer,
+                load.is_multiple_of(2).then_some(Obstacle::Certificate),
+            ),
+        );
+        if load.is_multiple_of(4) {
+            self.step(id, Input::Stopping);
+        }
         if self.rng.bool() {
             return self.change_timers(id);
         }

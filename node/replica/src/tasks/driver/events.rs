@@ -197,6 +197,8 @@ impl DriverTask {
             }
             PeerEvent::PingAnswered { id, took } => DriverInput::PingAnswered(id, took),
             PeerEvent::ConnectionRefused(id) => DriverInput::ConnectionRefused(id),
+            PeerEvent::Obstacle(id, obstacle) => DriverInput::Obstacle(id, obstacle),
+            PeerEvent::Clock(id, offset_ms) => DriverInput::PeerClock(id, offset_ms),
             PeerEvent::Note(from, note) => DriverInput::Note(from, note),
             PeerEvent::DataArriving => DriverInput::DataArriving,
             PeerEvent::Receiving(from) => DriverInput::Receiving(from),
