@@ -1,5 +1,6 @@
 //! Tests of scoring: members are judged, and leadership moves accordingly.
 
+mod healthy;
 mod leaders;
 mod shedding;
 
@@ -12,7 +13,7 @@ use raftery_e2e::outcome::Outcome;
 use raftery_e2e::report::Progress;
 use raftery_e2e::slowfs::Fault;
 use raftery_e2e::writer::Writer;
-use raftery_e2e::{environment, http, wait};
+use raftery_e2e::{http, wait};
 use raftery_proto::admin::{ClusterConfig, StatusResponse};
 
 use crate::space::disks;
@@ -30,7 +31,6 @@ const PUTS_PER_SECOND: u32 = 200;
 /// A load under which a machine with two cores is still partly idle.
 const PUTS_PER_SECOND_HEALTHY: u32 = 2_000;
 const HEALTHY: Duration = Duration::from_secs(8);
-const HEALTHY_SOAK: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_alone_is_slow_hands_over_and_the_ledger_says_why() -> Outcome {
@@ -138,11 +138,7 @@ async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() ->
     let progress = Progress::default();
     let (leader, before) = cluster.leader(TIMEOUT).await?;
     let writer = Writer::start(cluster.client_urls(), "w", PUTS_PER_SECOND_HEALTHY);
-    let lasts = match environment::is_soak() {
-        true => HEALTHY_SOAK,
-        false => HEALTHY,
-    };
-    tokio::time::sleep(lasts).await;
+    tokio::time::sleep(HEALTHY).await;
     let (still, after) = cluster.leader(TIMEOUT).await?;
     progress.print(writer.stop().await.summary());
     assert_eq!(
@@ -184,9 +180,6 @@ async fn healthy_members_under_load_are_rewarded_alike_and_the_leader_stays() ->
         scores.slow,
     ));
     assert!(!rows.is_empty(), "no member was judged");
-    if environment::is_soak() {
-        assert!(share <= 0.01, "{penalties:#?}");
-    }
     // Each window adds a reward, and little of it has decayed yet.
     let risen = scores.slow.values().all(|score| *score > 0);
     assert!(risen, "{scores:?}");
