@@ -45,7 +45,8 @@ def run_inside(name, role, size):
         result = trial.result()
     except (AssertionError, OSError) as error:
         result = {"rows": [], "problems": [f"the benchmark failed: {error}"], "report": traceback.format_exc()}
-    result["logs"] = "".join(f"--- {log.name}\n{log.read_text(errors='replace')}" for log in sorted(machine.work.glob("node-*.log")))
+    logs = sorted(machine.work.glob("node-*.log"))
+    result["logs"] = "".join(f"--- {log.name}\n{log.read_text(errors='replace')}" for log in logs)
     print(json.dumps(result), flush=True)
     os._exit(0)
 
@@ -91,7 +92,7 @@ def main():
     parser.add_argument("cases", nargs="*", default=["*"], help="such as killed, killed/leader or 'clock*' (default: all)")
     parser.add_argument("--sizes", default="3,5", help="the numbers of members (default: %(default)s)")
     parser.add_argument("--runs", type=int, default=1, help="how often each case runs (default: %(default)s)")
-    parser.add_argument("--jobs", type=int, default=3 * os.cpu_count(), help="how many cases run at a time (default: three for each core)")
+    parser.add_argument("--jobs", type=int, default=3 * os.cpu_count(), help="cases at a time (default: three for each core)")
     parser.add_argument("--reports", type=Path, help="the directory for each case's verdicts, findings and logs")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
@@ -99,10 +100,12 @@ def main():
         run_inside(*args.cases[0].split("/"), int(args.sizes))
 
     def selected(pattern):
-        return [it for it in cases if fnmatch(it, pattern) or fnmatch(it, f"{pattern}/*")] or parser.error(f"no case matches {pattern}")
+        found = [it for it in cases if fnmatch(it, pattern) or fnmatch(it, f"{pattern}/*")]
+        return found or parser.error(f"no case matches {pattern}")
 
     chosen = {case for pattern in args.cases for case in selected(pattern)}
-    plan = [(case, size, run) for run in range(1, args.runs + 1) for case in cases if case in chosen for size in args.sizes.split(",")]
+    cases, sizes = [it for it in cases if it in chosen], args.sizes.split(",")
+    plan = [(case, size, run) for run in range(1, args.runs + 1) for case in cases for size in sizes]
     args.reports.mkdir(parents=True, exist_ok=True)
     # The cases end with this process.
     signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -3,6 +3,7 @@
 The caller must have its own network, processes and /run. Everything here ends with these namespaces.
 """
 
+import contextlib
 import json
 import os
 import shutil
@@ -37,7 +38,8 @@ class Member:
     def use_slowfs(self):
         mountpoint = self.machine.work / f"{self.name}.disk"
         mountpoint.mkdir()
-        self.slowfs = subprocess.Popen(["slowfs", self.volume, mountpoint], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        command = ["slowfs", self.volume, mountpoint]
+        self.slowfs = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert self.slowfs.stdout.readline().startswith("ready"), "slowfs has not started"
         self.flags[0] = f"--data-dir={mountpoint}/data"
 
@@ -65,11 +67,11 @@ class Member:
         print(command, file=self.slowfs.stdin, flush=True)
         assert self.slowfs.stdout.readline().startswith("ok"), f"slowfs has refused {command}"
 
-    def fill_disk(self):
-        """Another program's file takes all free space."""
-        with (self.volume / "other").open("wb") as file:
-            # The member may take some of it first.
-            wait_for("a full disk", lambda: os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.volume).free) is None)
+    def fill_disk(self, leave=0):
+        """Another program's file takes the free space, except for `leave` bytes."""
+        with (self.volume / "other").open("ab") as file, contextlib.suppress(OSError):
+            while (excess := shutil.disk_usage(self.volume).free - leave) > 0:
+                os.posix_fallocate(file.fileno(), file.seek(0, os.SEEK_END), min(excess, 1 << 20))
 
     def shift_clock(self, seconds):
         with open(self.variables["CLOCK_OFFSET_FILE"], "r+b") as file:

@@ -144,6 +144,8 @@ def slow_disk(trial):
 
 @incident()
 def full_disk(trial):
+    """Filling takes seconds, so the incident begins with the last eighth of the volume."""
+    trial.victim.fill_disk(leave=64 << 20)
     expect_fault(trial, "disk_full", trial.victim)
     trial.victim.fill_disk()
 

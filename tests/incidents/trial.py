@@ -143,7 +143,8 @@ class Trial:
         found = []
         for index, (seen, batch) in sorted(self.batches.copy().items()):
             for it in batch["verdicts"] if index >= self.first_index else []:
-                found.append(Verdict(seen - self.began, index, batch["term"], it["member"], it["points"], it["reason"], it["details"] or {}))
+                fields = it["member"], it["points"], it["reason"], it["details"] or {}
+                found.append(Verdict(seen - self.began, index, batch["term"], *fields))
         return found
 
     def read_status(self):
