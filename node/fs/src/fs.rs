@@ -73,6 +73,20 @@ pub fn path_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -
     }
 }
 
+/// Returns the directory that contains `path`.
+pub fn parent_dir(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if parent != Path::new("") => parent,
+        _ => Path::new("."),
+    }
+}
+
+/// Returns true if `dir` is known not to exist.
+pub fn is_dir_missing(fs: &impl Fs, dir: &Path) -> bool {
+    dir.parent().is_some()
+        && (fs.list(dir)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
 /// Returns the error of a read that hits an unreadable sector. A disk that fails as a whole causes
 /// the same error.
 #[must_use]

@@ -17,7 +17,10 @@ mod real;
 mod settings_file;
 pub mod small;
 
-pub use fs::{Fs, FsFile, UNKNOWN_FREE_BYTES, is_sector_error, path_error, sector_error};
+pub use fs::{
+    Fs, FsFile, UNKNOWN_FREE_BYTES, is_dir_missing, is_sector_error, parent_dir, path_error,
+    sector_error,
+};
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
 #[cfg(target_os = "linux")]
 pub use real::{RealFile, RealFs};

@@ -18,7 +18,7 @@ use std::path::Path;
 use crc32c::crc32c;
 
 use crate::le::{u32_at, u64_at};
-use crate::{Fs, FsFile, path_error};
+use crate::{Fs, FsFile, parent_dir, path_error};
 
 const SLOT_HEADER_BYTES: usize = 16;
 /// The size of a slot in bytes is a multiple of this.
@@ -35,6 +35,21 @@ pub fn read<F: Fs>(fs: &F, path: &Path) -> io::Result<Option<Vec<u8>>> {
     };
     let found = current_slot(&bytes).map(|slot| slot.contents.to_vec());
     Ok(Some(found.unwrap_or(bytes)))
+}
+
+/// Like [`read`], but fails if `parse` refuses the contents.
+pub fn read_with<T>(
+    fs: &impl Fs,
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> Option<T>,
+) -> io::Result<Option<T>> {
+    let damaged = || {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("{} is damaged", path.display()),
+        )
+    };
+    (read(fs, path)?.map(|bytes| parse(&bytes).ok_or_else(damaged))).transpose()
 }
 
 /// Replaces the contents of a small file durably. After a crash the file holds either the old or
@@ -71,10 +86,7 @@ fn write_file<F: Fs>(fs: &F, path: &Path, contents: &[u8]) -> io::Result<()> {
     file.sync_data()?;
     drop(file);
     fs.rename(&new, path)?;
-    match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => fs.sync_dir(dir),
-        _ => fs.sync_dir(Path::new(".")),
-    }
+    fs.sync_dir(parent_dir(path))
 }
 
 fn read_file<F: Fs>(fs: &F, path: &Path) -> io::Result<Option<(F::File, Vec<u8>)>> {

@@ -37,13 +37,7 @@ pub(super) struct Attempt {
 impl Record {
     pub(super) fn load<F: Fs>(fs: &F, data_dir: &Path, incarnation: u64) -> io::Result<Self> {
         let path = data_dir.join(FOUNDING_FILE);
-        let parse = |bytes: Vec<u8>| {
-            serde_json::from_slice::<Self>(&bytes).map_err(|_| {
-                let message = format!("{} is damaged", path.display());
-                io::Error::new(io::ErrorKind::InvalidData, message)
-            })
-        };
-        let found = small::read(fs, &path)?.map(parse).transpose()?;
+        let found = small::read_with(fs, &path, |it| serde_json::from_slice::<Self>(it).ok())?;
         let own = found.filter(|record| record.incarnation == incarnation);
         Ok(own.unwrap_or_else(|| Self::empty(incarnation)))
     }

@@ -1,8 +1,6 @@
 //! Maintenance of the store: decides what has to be synced, freed or rewritten next. The caller runs that
 //! work without locking the state, so that entries are applied meanwhile.
 
-use std::fmt;
-
 use raftery_fs::Fs;
 use raftery_store::{Rewrite, RewriteNeeds, StoreIoError, SyncPoint};
 
@@ -19,16 +17,6 @@ pub enum SpaceWork<F: Fs> {
     Rewrite(Rewrite<F>),
     /// Nothing is left to do.
     Done,
-}
-
-impl<F: Fs> fmt::Debug for SpaceWork<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Swept => "Swept",
-            Self::Rewrite(_) => "Rewrite",
-            Self::Done => "Done",
-        })
-    }
 }
 
 impl<F: Fs> State<F> {

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use raftery_fs::Fs;
+use raftery_fs::{Fs, is_dir_missing, parent_dir};
 
 use crate::applied::AppliedId;
 use crate::dir::{ignore_not_found, list, remove_file};
@@ -129,19 +129,4 @@ pub(crate) fn delete_epoch<F: Fs>(fs: &F, dir: &Path) -> Result<(), StoreIoError
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
         removed => ignore_not_found(removed, dir),
     }
-}
-
-/// Returns the parent directory of `path`.
-fn parent_dir(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
-    }
-}
-
-fn is_dir_missing<F: Fs>(fs: &F, dir: &Path) -> bool {
-    dir.parent().is_some()
-        && fs
-            .list(dir)
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }

@@ -5,7 +5,6 @@
 //! [`Gap`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -68,12 +67,6 @@ struct Search<F: Fs> {
     /// The revision of the last record that is known to be intact.
     last_revision: i64,
     checkpoint_index: u64,
-}
-
-impl<F: Fs> fmt::Debug for Salvage<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (f.debug_struct("Salvage").field("revision", &self.revision)).finish_non_exhaustive()
-    }
 }
 
 impl<F: Fs> Salvage<F> {

@@ -1,7 +1,6 @@
 //! Reads segments in the background and verifies every frame: once to make the outline, and then now and
 //! again to find rot (a *scrub*).
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -28,12 +27,6 @@ pub struct Scan<F: Fs> {
     /// `None` in a scrub.
     outline: Option<Outline>,
     damage: DamageReport,
-}
-
-impl<F: Fs> fmt::Debug for Scan<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (f.debug_struct("Scan").field("segment", &self.sealed.id)).finish_non_exhaustive()
-    }
 }
 
 impl<F: Fs> Store<F> {

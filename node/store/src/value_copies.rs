@@ -11,7 +11,6 @@
 //! So it doesn't matter where and how the other store keeps it. The caller checks that both have the same history.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -235,17 +234,5 @@ impl<F: Fs> LostValue<F> {
             && own[..CHECKSUM_BYTES] != record[..CHECKSUM_BYTES]
             && own[CHECKSUM_BYTES..value_at] == record[CHECKSUM_BYTES..value_at]
             && own[value_at..] != record[value_at..]
-    }
-}
-
-impl<F: Fs> fmt::Debug for CopyReader<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (f.debug_struct("CopyReader").field("write", &self.write)).finish_non_exhaustive()
-    }
-}
-
-impl<F: Fs> fmt::Debug for LostValue<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (f.debug_struct("LostValue").field("write", &self.live.write)).finish_non_exhaustive()
     }
 }

@@ -4,10 +4,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raftery_fs::Fs;
+use raftery_fs::{Fs, parent_dir};
 
 use crate::WalError;
-use crate::directory::parent_dir;
 
 /// Suffix of the directory in which a new log is built.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
@@ -64,13 +63,6 @@ pub(crate) fn with_suffix(dir: &Path, suffix: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_os_string();
     name.push(suffix);
     dir.with_file_name(name)
-}
-
-pub(crate) fn is_log_missing<F: Fs>(fs: &F, dir: &Path) -> bool {
-    dir.parent().is_some()
-        && fs
-            .list(dir)
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 pub(crate) fn remove_log_dir<F: Fs>(fs: &F, dir: &Path) -> Result<(), WalError> {

@@ -41,11 +41,3 @@ pub(crate) fn file_numbers<F: Fs>(
     numbers.sort_unstable();
     Ok(numbers)
 }
-
-/// Returns the directory that contains `path`.
-pub(crate) fn parent_dir(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
-    }
-}

@@ -23,9 +23,9 @@
 use std::io;
 use std::path::Path;
 
-use raftery_fs::{Fs, FsFile, is_sector_error, sector_error};
+use raftery_fs::{Fs, FsFile, is_sector_error, parent_dir, sector_error};
 
-use crate::directory::{file_numbers, parent_dir, segment_numbers};
+use crate::directory::{file_numbers, segment_numbers};
 use crate::frame::LogState;
 use crate::replay::{InvalidFrame, Replay, ReplayStop};
 use crate::scan::SegmentScan;

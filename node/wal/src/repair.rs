@@ -18,11 +18,10 @@
 
 use std::path::Path;
 
-use raftery_fs::Fs;
+use raftery_fs::{Fs, is_dir_missing, parent_dir};
 use raftery_raft::{HardState, LogId};
 
-use crate::create::{TemporaryLog, is_log_missing, remove_log_dir, with_suffix};
-use crate::directory::parent_dir;
+use crate::create::{TemporaryLog, remove_log_dir, with_suffix};
 use crate::recover::DamagedLog;
 use crate::segment::Segment;
 use crate::{Damage, RecoveredState, WalError};
@@ -107,7 +106,7 @@ pub(crate) fn replace_log<F: Fs>(
     new_log.move_into_place(fs, &with_suffix(dir, COMPLETE_LOG_SUFFIX))?;
     let aside = (1_u64..)
         .map(|number| with_suffix(dir, &format!(".{reason}-{number}")))
-        .find(|aside| is_log_missing(fs, aside))
+        .find(|aside| is_dir_missing(fs, aside))
         .expect("an unused number exists");
     fs.rename(dir, &aside)
         .map_err(WalError::io("rename", dir))?;
@@ -123,7 +122,7 @@ pub(crate) fn replace_log<F: Fs>(
 /// at the next start after a crash.
 pub(crate) fn finish_renaming<F: Fs>(fs: &F, dir: &Path) -> Result<(), WalError> {
     let ready = with_suffix(dir, COMPLETE_LOG_SUFFIX);
-    if is_log_missing(fs, dir) && !is_log_missing(fs, &ready) {
+    if is_dir_missing(fs, dir) && !is_dir_missing(fs, &ready) {
         fs.rename(&ready, dir)
             .map_err(WalError::io("rename", &ready))?;
         let parent = parent_dir(dir);

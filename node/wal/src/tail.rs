@@ -8,10 +8,10 @@
 
 use std::path::{Path, PathBuf};
 
-use raftery_fs::{Fs, is_sector_error};
+use raftery_fs::{Fs, is_sector_error, parent_dir};
 use raftery_raft::{Entry, HardState, LogId, LogIndex, Payload, Term};
 
-use crate::directory::{file_numbers, parent_dir};
+use crate::directory::file_numbers;
 use crate::entry;
 use crate::error::WalError;
 use crate::frame::{FrameKind, LogState, SEQUENCE_SKIP};

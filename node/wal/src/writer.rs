@@ -139,13 +139,8 @@ impl WalWriter {
         }
     }
 
-    /// Writes and seals all queued batches, then ends the thread. Dropping the writer does the
-    /// same.
-    pub fn shutdown(self) {
-        drop(self);
-    }
-
-    /// Like [`WalWriter::shutdown`]. Afterwards, [`WalWriter::base`] includes all cuts.
+    /// Writes and seals all queued batches, then ends the thread. Afterwards, [`WalWriter::base`] includes all cuts.
+    /// Dropping the writer does the same.
     pub fn close(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {

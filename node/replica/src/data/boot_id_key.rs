@@ -30,11 +30,8 @@ impl BootIdKey {
     /// If the file can't be read or written, or is damaged.
     pub(crate) fn load_or_create<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<Self> {
         let path = data_dir.join(BOOT_ID_KEY_FILE);
-        if let Some(bytes) = small::read(fs, &path)? {
-            return bytes.try_into().map(Self).map_err(|_| {
-                let what = format!("{} is damaged", path.display());
-                io::Error::new(io::ErrorKind::InvalidData, what)
-            });
+        if let Some(key) = small::read_with(fs, &path, |bytes| bytes.try_into().ok())? {
+            return Ok(Self(key));
         }
         let mut key = [0; KEY_BYTES];
         getrandom::fill(&mut key).map_err(io::Error::other)?;

@@ -60,15 +60,7 @@ pub fn read<F: Fs>(fs: &F, data_dir: &Path) -> Option<u64> {
 }
 
 fn load_incarnation<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<Option<Incarnation>> {
-    let path = data_dir.join(INCARNATION_FILE);
-    let Some(bytes) = small::read(fs, &path)? else {
-        return Ok(None);
-    };
-    let known = parse_incarnation(&bytes).ok_or_else(|| {
-        let message = format!("{} is damaged", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, message)
-    })?;
-    Ok(Some(known))
+    small::read_with(fs, &data_dir.join(INCARNATION_FILE), parse_incarnation)
 }
 
 fn parse_incarnation(bytes: &[u8]) -> Option<Incarnation> {

@@ -1,7 +1,5 @@
 //! Values that aren't in memory are read without the store, so that nobody else waits for the disk.
 
-use std::fmt;
-
 use raftery_fs::Fs;
 
 use super::pair;
@@ -20,14 +18,6 @@ pub struct ColdPairs<F: Fs> {
     records: Vec<(Key, RecordRef, RecordReader<F>)>,
     /// Otherwise they are only brought into the page cache.
     are_answer: bool,
-}
-
-impl<F: Fs> fmt::Debug for ColdPairs<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ColdPairs")
-            .field(&self.records.len())
-            .finish()
-    }
 }
 
 impl<F: Fs> ColdPairs<F> {

@@ -49,7 +49,7 @@ fn every_batch_is_acknowledged_once_it_is_durable() {
     let disk = fs.fork();
     disk.crash_losing_all();
     assert_eq!(Model::from(&reopen(&disk).1), expected);
-    writer.shutdown();
+    drop(writer);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_panic_of_the_thread_is_reported_as_failed() {
         reported.recv_timeout(PATIENCE),
         Ok(WalError::Failed)
     ));
-    writer.shutdown();
+    drop(writer);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_failed_sync_is_reported_once_and_ends_the_thread() {
     );
     let operations = fs.operations();
     writer.append(one_entry(2));
-    writer.shutdown();
+    drop(writer);
     assert!(
         reported.recv_timeout(PATIENCE).is_err(),
         "an event followed `Failed`"
@@ -127,7 +127,7 @@ fn shutdown_writes_and_seals_all_queued_batches() {
         expected = expected.with(&one_entry(seq));
         writer.append(one_entry(seq));
     }
-    writer.shutdown();
+    drop(writer);
     fs.crash_losing_all();
     let (wal, recovered) = reopen(&fs);
     assert_eq!(Model::from(&recovered), expected);
@@ -165,7 +165,7 @@ fn a_cut_waits_for_the_batches_before_it() {
     let recovered = reopen(&disk).1;
     assert!(recovered.base.index > LogIndex(200) && recovered.base.index < LogIndex(300));
     assert_eq!(recovered.entries.last().unwrap().id.index, LogIndex(301));
-    writer.shutdown();
+    drop(writer);
 }
 
 /// Returns the next event other than `Durable`.
@@ -200,7 +200,7 @@ fn low_space_and_regained_space_are_reported() {
             fs.set_capacity(None);
         }
         assert!(matches!(next(&reported), WalEvent::SpaceRegained));
-        writer.shutdown();
+        drop(writer);
         assert_eq!(
             reopen(&fs).1.entries.last().unwrap().id.index,
             LogIndex(seq + 1)
@@ -246,7 +246,7 @@ fn batches_wait_on_a_full_disk_and_restarts_work() {
         };
         let goes_on = |event| matches!(event, WalEvent::Durable { seq, .. } if seq.0 >= expected);
         assert!(reported.iter().any(goes_on));
-        writer.shutdown();
+        drop(writer);
         let last = reopen(&fs).1.entries.last().unwrap().id.index;
         assert!(last > LogIndex(expected), "{last}");
     }
