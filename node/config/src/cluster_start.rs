@@ -46,15 +46,6 @@ impl ClusterStart {
         }
     }
 
-    /// The node creates a cluster in which it is the only member.
-    pub(crate) fn alone(name: &str, peer_urls: &[String]) -> Self {
-        Self::Static {
-            state: ClusterState::New,
-            token: CLUSTER_TOKEN_DEFAULT.to_owned(),
-            initial_cluster: BTreeMap::from([(name.to_owned(), peer_urls.to_vec())]),
-        }
-    }
-
     pub(crate) fn from_options(
         options: &Options,
         name: &str,

@@ -4,14 +4,15 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
+use serde_with::SerializeDisplay;
 
 use crate::durations::TextOrNumber;
 use crate::error::{ConfigError, ValueError};
 use crate::values::CompactionMode;
 
 /// The value of `--auto-compaction-retention`. The meaning of a number depends on the mode.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay)]
 pub enum CompactionRetention {
     /// Hours, or revisions.
     Number(u64),
@@ -37,12 +38,6 @@ impl FromStr for CompactionRetention {
         humantime::parse_duration(text)
             .map(Self::Duration)
             .map_err(|_| ValueError::CompactionRetention(text.to_owned()))
-    }
-}
-
-impl Serialize for CompactionRetention {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(self)
     }
 }
 

@@ -5,7 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::de::Visitor;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
+use serde_with::SerializeDisplay;
 
 use crate::error::ValueError;
 
@@ -34,24 +35,12 @@ impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for TextOrNumber<T> {
 macro_rules! duration {
     ($(#[$doc:meta])* $name:ident, $from_number:expr, $expected:literal) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, SerializeDisplay)]
         pub struct $name(pub Duration);
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 humantime::format_duration(self.0).fmt(f)
-            }
-        }
-
-        impl From<$name> for Duration {
-            fn from(given: $name) -> Self {
-                given.0
-            }
-        }
-
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-                s.collect_str(self)
             }
         }
 

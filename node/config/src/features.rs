@@ -3,9 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde_with::{DeserializeFromStr, SerializeDisplay};
+
 use crate::error::ValueError;
 use crate::url::{split_list, write_comma_separated};
-use crate::values::{parse_switch, serde_as_text};
+use crate::values::parse_switch;
 
 /// Compares the members' data after compactions.
 const COMPACT_HASH_CHECK: &str = "CompactHashCheck";
@@ -30,7 +32,7 @@ const FEATURES: [&str; 11] = [
 ];
 
 /// Features that are switched on or off: `Name=true,Name=false`.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
 pub struct FeatureGates(Vec<(&'static str, bool)>);
 
 impl FeatureGates {
@@ -90,8 +92,6 @@ impl fmt::Display for FeatureGates {
         write_comma_separated(f, &gates)
     }
 }
-
-serde_as_text!(FeatureGates);
 
 #[cfg(test)]
 mod tests {

@@ -5,12 +5,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::str::FromStr;
 
+use serde_with::{DeserializeFromStr, SerializeDisplay};
+
 use crate::error::ValueError;
 use crate::old_urls::modernize_url;
 use crate::url::{
     check_socket_path, has_tls, socket_text, split_list, split_url, write_comma_separated,
 };
-use crate::values::serde_as_text;
 
 /// A URL to listen on: `http[s]://address:port` with an IP address or `localhost`, or `unix[s]://path`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -159,10 +160,8 @@ impl FromStr for ListenUrl {
     }
 }
 
-serde_as_text!(ListenUrl);
-
 /// URLs to listen on, separated by commas. As in etcd, the list may be empty and may repeat a URL.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
 pub struct ListenUrls(pub Vec<ListenUrl>);
 
 impl FromStr for ListenUrls {
@@ -182,14 +181,6 @@ impl FromStr for ListenUrls {
 impl fmt::Display for ListenUrls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_comma_separated(f, &self.0)
-    }
-}
-
-serde_as_text!(ListenUrls);
-
-impl From<ListenUrls> for Vec<ListenUrl> {
-    fn from(urls: ListenUrls) -> Self {
-        urls.0
     }
 }
 

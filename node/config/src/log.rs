@@ -4,12 +4,14 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
+use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::{ConfigError, ValueError};
 use crate::names::Names;
+use crate::options::Options;
 use crate::url::{split_list, write_comma_separated};
-use crate::values::{LogFormat, LogLevel, serde_as_text};
+use crate::values::{LogFormat, LogLevel};
 
 /// The settings of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,18 +26,18 @@ pub struct LogConfig {
     pub rotation: Option<LogRotation>,
 }
 
-impl Default for LogConfig {
-    fn default() -> Self {
+impl LogConfig {
+    pub(crate) fn from_options(options: &Options) -> Self {
+        let outputs = options.log_outputs.clone().filter(|it| !it.0.is_empty());
         Self {
-            level: LogLevel::Info,
-            format: LogFormat::Json,
-            outputs: vec![LogOutput::Stderr],
-            rotation: None,
+            level: options.log_level.unwrap_or(LogLevel::Info),
+            format: options.log_format.unwrap_or(LogFormat::Json),
+            outputs: outputs.map_or(vec![LogOutput::Stderr], |it| it.0),
+            rotation: (options.enable_log_rotation == Some(true))
+                .then(|| options.log_rotation_config_json.unwrap_or_default()),
         }
     }
-}
 
-impl LogConfig {
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let is_file = |output: &&LogOutput| matches!(output, LogOutput::File(_));
         let files = self.outputs.iter().filter(is_file).count();
@@ -68,7 +70,7 @@ impl fmt::Display for LogOutput {
 }
 
 /// Destinations of log lines, separated by commas, each one once.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay)]
 pub struct LogOutputs(pub Vec<LogOutput>);
 
 impl LogOutputs {
@@ -99,12 +101,6 @@ impl fmt::Display for LogOutputs {
     }
 }
 
-impl Serialize for LogOutputs {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(self)
-    }
-}
-
 impl<'de> Deserialize<'de> for LogOutputs {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let mut outputs = Self::default();
@@ -118,7 +114,7 @@ impl<'de> Deserialize<'de> for LogOutputs {
 
 /// How the log file is rotated, from the JSON of `--log-rotation-config-json`. Other fields of etcd's
 /// (`localtime`, `compress`) have no effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay, DeserializeFromStr)]
 pub struct LogRotation {
     /// Size in MiB at which a new file is begun.
     pub size_mib_max: u64,
@@ -177,8 +173,6 @@ impl fmt::Display for LogRotation {
     }
 }
 
-serde_as_text!(LogRotation);
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -209,7 +203,7 @@ mod tests {
         let with = |outputs: &str| LogConfig {
             outputs: outputs.parse::<LogOutputs>().expect("valid").0,
             rotation: Some(LogRotation::default()),
-            ..LogConfig::default()
+            ..LogConfig::from_options(&Options::default())
         };
         assert_eq!(with("stderr,/a.log").validate(), Ok(()));
         for (outputs, files) in [("stderr", 0), ("/a.log,/b.log", 2)] {

@@ -12,14 +12,16 @@ use crate::auth::AuthConfig;
 use crate::cluster_start::ClusterStart;
 use crate::compaction::AutoCompaction;
 use crate::discovery::SrvDiscovery;
+use crate::durations::TimeSpan;
 use crate::error::{ConfigError, HarmfulOverride};
 use crate::import::ImportConfig;
-use crate::listen_url::ListenUrl;
+use crate::listen_url::{ListenUrl, ListenUrls};
 use crate::log::LogConfig;
 use crate::names::Names;
 use crate::options::Options;
 use crate::releases::UpgradeDelay;
 use crate::tls::TlsConfig;
+use crate::url::Urls;
 use crate::values::ShedClients;
 
 const NAME_DEFAULT: &str = "default";
@@ -186,73 +188,7 @@ pub struct NodeConfig {
 
 impl Default for NodeConfig {
     fn default() -> Self {
-        let peer_urls = vec![ListenUrl::localhost(PEER_PORT_DEFAULT).to_string()];
-        Self {
-            name: NAME_DEFAULT.to_owned(),
-            data_dir: data_dir_of(&Options::default()),
-            wal_dir: None,
-            listen_client_urls: vec![ListenUrl::localhost(CLIENT_PORT_DEFAULT)],
-            listen_client_http_urls: Vec::new(),
-            advertise_client_urls: vec![ListenUrl::localhost(CLIENT_PORT_DEFAULT).to_string()],
-            listen_peer_urls: vec![ListenUrl::localhost(PEER_PORT_DEFAULT)],
-            initial_advertise_peer_urls: peer_urls.clone(),
-            listen_metrics_urls: Vec::new(),
-            listen_probe_urls: Vec::new(),
-            listen_admin_urls: Vec::new(),
-            start: ClusterStart::alone(NAME_DEFAULT, &peer_urls),
-            discovery: None,
-            force_new_cluster: false,
-            import: ImportConfig::default(),
-            heartbeat_interval: Duration::from_millis(100),
-            election_timeout: ELECTION_TIMEOUT_DEFAULT,
-            adaptive_timers: true,
-            leader_placement: true,
-            shed_clients: ShedClients::Goaway,
-            lease_reads: false,
-            quota_backend_bytes: QUOTA_BYTES_DEFAULT,
-            segment_bytes: 64 << 20,
-            is_segment_size_given: false,
-            max_txn_ops: 128,
-            max_request_bytes: 3 << 19,
-            max_response_bytes: 1 << 30,
-            max_txn_keys: 20_000,
-            pool_memory_bytes: 0,
-            max_concurrent_streams: 2_048,
-            grpc_keepalive_min_time: Duration::from_secs(5),
-            grpc_keepalive_interval: Duration::from_secs(60),
-            grpc_keepalive_timeout: Duration::from_secs(20),
-            watch_progress_notify_interval: Duration::from_secs(600),
-            warning_unary_request_duration: Duration::from_millis(300),
-            log_slow_request_keys: false,
-            warning_apply_duration: Duration::from_millis(100),
-            runtime_threads: None,
-            auto_compaction: None,
-            auto_compaction_at_quota: None,
-            max_learners: 1,
-            strict_reconfig_check: true,
-            corrupt_check_time: None,
-            compact_hash_check_time: None,
-            enable_grpc_gateway: true,
-            cors: Vec::new(),
-            host_whitelist: names_or_all(None),
-            auth: AuthConfig::default(),
-            log: LogConfig::default(),
-            tls: TlsConfig::default(),
-            ledger_mongodb_uri_file: None,
-            ledger_mongodb_tls: false,
-            ledger_mongodb_ca_file: None,
-            ledger_mongodb_cert_key_file: None,
-            ledger_retention: None,
-            ledger_drop_oldest: false,
-            probe_metrics: false,
-            upgrade_delay: None,
-            import_in_place: true,
-            cluster_version_max: None,
-            playground_file: None,
-            warnings: Vec::new(),
-            harmful_overrides: Vec::new(),
-            kept_overrides: Vec::new(),
-        }
+        Self::from_options(Options::default()).expect("the defaults are valid")
     }
 }
 
@@ -274,91 +210,125 @@ fn names_or_all(given: Option<Names>) -> Vec<String> {
 
 impl NodeConfig {
     /// Fills in the defaults and validates the result.
-    pub fn from_options(mut options: Options) -> Result<Self, ConfigError> {
+    pub fn from_options(options: Options) -> Result<Self, ConfigError> {
         if options.listen_client_urls.is_some() && options.advertise_client_urls.is_none() {
             return Err(ConfigError::AdvertiseClientUrlsMissing);
         }
+        let listen = |given: Option<ListenUrls>, port| {
+            given.map_or(vec![ListenUrl::localhost(port)], |it| it.0)
+        };
+        let advertise = |given: Option<Urls>, port| {
+            given.map_or(vec![ListenUrl::localhost(port).to_string()], |it| it.0)
+        };
+        let or_millis = |given: Option<TimeSpan>, millis| {
+            given.map_or(Duration::from_millis(millis), |it| it.0)
+        };
+        let unless_zero = |given: Option<TimeSpan>| given.filter(|it| !it.0.is_zero());
+        let name = options.name.as_deref().unwrap_or(NAME_DEFAULT).to_owned();
+        let peer_urls = advertise(
+            options.initial_advertise_peer_urls.clone(),
+            PEER_PORT_DEFAULT,
+        );
+        let election_timeout = options
+            .election_timeout
+            .map_or(ELECTION_TIMEOUT_DEFAULT, |it| it.0);
+        let mut warnings = Vec::new();
         let mut config = Self {
             tls: TlsConfig::from_options(&options)?,
             import: ImportConfig::from_options(&options)?,
+            auth: AuthConfig::from_options(&options, &mut warnings)?,
+            discovery: SrvDiscovery::from_options(&options, &mut warnings)?,
+            start: ClusterStart::from_options(&options, &name, &peer_urls)?,
+            log: LogConfig::from_options(&options),
+            name,
             data_dir: data_dir_of(&options),
             wal_dir: given_path(&options.wal_dir),
-            cors: options.cors.take().unwrap_or_default().0,
-            host_whitelist: names_or_all(options.host_whitelist.take()),
-            ..Self::default()
-        };
-        config.auth = AuthConfig::from_options(&options, &mut config.warnings)?;
-        config.discovery = SrvDiscovery::from_options(&options, &mut config.warnings)?;
-        /// Replaces the defaults of these fields by the given options.
-        macro_rules! set {
-            ($($field:ident),* $(,)?) => {
-                $(if let Some(given) = options.$field.take() { config.$field = given.into(); })*
-            };
-        }
-        set!(name, initial_advertise_peer_urls);
-        config.start = ClusterStart::from_options(
-            &options,
-            &config.name,
-            &config.initial_advertise_peer_urls,
-        )?;
-        config.is_segment_size_given = options.segment_bytes.is_some();
-        set!(
-            listen_client_urls,
-            listen_client_http_urls,
-            advertise_client_urls,
-            listen_peer_urls,
-            listen_metrics_urls,
-            listen_probe_urls,
-            listen_admin_urls,
-            force_new_cluster,
-            heartbeat_interval,
+            listen_client_urls: listen(options.listen_client_urls, CLIENT_PORT_DEFAULT),
+            listen_client_http_urls: options.listen_client_http_urls.unwrap_or_default().0,
+            advertise_client_urls: advertise(options.advertise_client_urls, CLIENT_PORT_DEFAULT),
+            listen_peer_urls: listen(options.listen_peer_urls, PEER_PORT_DEFAULT),
+            initial_advertise_peer_urls: peer_urls,
+            listen_metrics_urls: options.listen_metrics_urls.unwrap_or_default().0,
+            listen_probe_urls: options.listen_probe_urls.unwrap_or_default().0,
+            listen_admin_urls: options.listen_admin_urls.unwrap_or_default().0,
+            force_new_cluster: options.force_new_cluster.unwrap_or(false),
+            heartbeat_interval: options
+                .heartbeat_interval
+                .map_or(Duration::from_millis(100), |it| it.0),
             election_timeout,
-            leader_placement,
-            shed_clients,
-            lease_reads,
-            segment_bytes,
-            max_txn_ops,
-            max_txn_keys,
-            pool_memory_bytes,
-            max_request_bytes,
-            grpc_keepalive_min_time,
-            grpc_keepalive_interval,
-            grpc_keepalive_timeout,
-            log_slow_request_keys,
-            warning_apply_duration,
-            runtime_threads,
-            max_learners,
-            strict_reconfig_check,
-            ledger_mongodb_uri_file,
-            ledger_mongodb_tls,
-            ledger_mongodb_ca_file,
-            ledger_mongodb_cert_key_file,
-            ledger_drop_oldest,
-            probe_metrics,
-            upgrade_delay,
-            import_in_place,
-            enable_grpc_gateway,
-        );
-        // A user who changes the timeout has chosen which pauses a leader survives. Many templates spell out the default.
-        config.adaptive_timers = (options.adaptive_timers)
-            .unwrap_or(config.election_timeout == ELECTION_TIMEOUT_DEFAULT);
-        config.ledger_mongodb_tls |= config.ledger_mongodb_ca_file.is_some()
-            || config.ledger_mongodb_cert_key_file.is_some();
-        config.set_durations_and_sizes(&options);
-        config.set_log(&options);
-        config.auto_compaction = AutoCompaction::from_options(
-            options.auto_compaction_mode,
-            options.auto_compaction_retention,
-        )?;
-        config.auto_compaction_at_quota = options.auto_compaction_at_quota;
+            // A user who changes the timeout has chosen which pauses a leader survives. Many templates spell out the default.
+            adaptive_timers: (options.adaptive_timers)
+                .unwrap_or(election_timeout == ELECTION_TIMEOUT_DEFAULT),
+            leader_placement: options.leader_placement.unwrap_or(true),
+            shed_clients: options.shed_clients.unwrap_or(ShedClients::Goaway),
+            lease_reads: options.lease_reads.unwrap_or(false),
+            quota_backend_bytes: match options.quota_backend_bytes {
+                None | Some(0) => QUOTA_BYTES_DEFAULT,
+                Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
+            },
+            segment_bytes: options.segment_bytes.unwrap_or(64 << 20),
+            is_segment_size_given: options.segment_bytes.is_some(),
+            max_txn_ops: options.max_txn_ops.unwrap_or(128),
+            max_request_bytes: options.max_request_bytes.unwrap_or(3 << 19),
+            max_response_bytes: (options.max_response_bytes.filter(|bytes| *bytes > 0))
+                .unwrap_or(1 << 30),
+            max_txn_keys: options.max_txn_keys.unwrap_or(20_000),
+            pool_memory_bytes: options.pool_memory_bytes.unwrap_or(0),
+            // In etcd, 0 means no limit. Here, the limit bounds the memory.
+            max_concurrent_streams: (options.max_concurrent_streams.filter(|count| *count > 0))
+                .unwrap_or(2_048),
+            grpc_keepalive_min_time: or_millis(options.grpc_keepalive_min_time, 5_000),
+            grpc_keepalive_interval: or_millis(options.grpc_keepalive_interval, 60_000),
+            grpc_keepalive_timeout: or_millis(options.grpc_keepalive_timeout, 20_000),
+            watch_progress_notify_interval: or_millis(
+                unless_zero(options.watch_progress_notify_interval),
+                600_000,
+            ),
+            warning_unary_request_duration: or_millis(
+                unless_zero(options.warning_unary_request_duration),
+                300,
+            ),
+            log_slow_request_keys: options.log_slow_request_keys.unwrap_or(false),
+            warning_apply_duration: or_millis(options.warning_apply_duration, 100),
+            runtime_threads: options.runtime_threads,
+            auto_compaction: AutoCompaction::from_options(
+                options.auto_compaction_mode,
+                options.auto_compaction_retention,
+            )?,
+            auto_compaction_at_quota: options.auto_compaction_at_quota,
+            max_learners: options.max_learners.unwrap_or(1),
+            strict_reconfig_check: options.strict_reconfig_check.unwrap_or(true),
+            corrupt_check_time: unless_zero(options.corrupt_check_time).map(|it| it.0),
+            compact_hash_check_time: (options
+                .feature_gates
+                .is_some_and(|it| it.compact_hash_check()))
+            .then(|| or_millis(unless_zero(options.compact_hash_check_time), 60_000)),
+            enable_grpc_gateway: options.enable_grpc_gateway.unwrap_or(true),
+            cors: options.cors.unwrap_or_default().0,
+            host_whitelist: names_or_all(options.host_whitelist),
+            ledger_mongodb_tls: options.ledger_mongodb_tls == Some(true)
+                || options.ledger_mongodb_ca_file.is_some()
+                || options.ledger_mongodb_cert_key_file.is_some(),
+            ledger_mongodb_uri_file: options.ledger_mongodb_uri_file,
+            ledger_mongodb_ca_file: options.ledger_mongodb_ca_file,
+            ledger_mongodb_cert_key_file: options.ledger_mongodb_cert_key_file,
+            ledger_retention: (options.ledger_retention.map(|it| it.0)).filter(|it| !it.is_zero()),
+            ledger_drop_oldest: options.ledger_drop_oldest.unwrap_or(false),
+            probe_metrics: options.probe_metrics.unwrap_or(false),
+            upgrade_delay: options.upgrade_delay,
+            import_in_place: options.import_in_place.unwrap_or(true),
+            cluster_version_max: options.test_cluster_version_max,
+            playground_file: options.test_playground_file,
+            warnings,
+            harmful_overrides: Vec::new(),
+            kept_overrides: Vec::new(),
+        };
         if config.auto_compaction == Some(AutoCompaction::Quota)
             && config.auto_compaction_at_quota == Some(false)
         {
             let warning = "--auto-compaction-at-quota=false overrides --auto-compaction-mode=quota";
             config.warnings.push(warning.to_owned());
         }
-        config.cluster_version_max = options.test_cluster_version_max;
-        config.playground_file = options.test_playground_file;
         config.share_ports();
         config.cap_request_bytes();
         config.warn_of_months();
@@ -430,61 +400,6 @@ impl NodeConfig {
                     "--{flag}={count}M is measured in months; for minutes, write {count}m"
                 ));
             }
-        }
-    }
-
-    /// Sets the values for which 0 has a meaning of its own.
-    fn set_durations_and_sizes(&mut self, options: &Options) {
-        match options.quota_backend_bytes {
-            None | Some(0) => {}
-            Some(bytes) => self.quota_backend_bytes = u64::try_from(bytes).unwrap_or(u64::MAX),
-        }
-        if let Some(bytes) = options.max_response_bytes.filter(|bytes| *bytes > 0) {
-            self.max_response_bytes = bytes;
-        }
-        // In etcd, 0 means no limit. Here, the limit bounds the memory.
-        if let Some(streams) = options
-            .max_concurrent_streams
-            .filter(|streams| *streams > 0)
-        {
-            self.max_concurrent_streams = streams;
-        }
-        let given = |span: Option<Duration>| span.filter(|span| !span.is_zero());
-        let span = options.warning_unary_request_duration.map(Duration::from);
-        if let Some(span) = given(span) {
-            self.warning_unary_request_duration = span;
-        }
-        let span = options.watch_progress_notify_interval.map(Duration::from);
-        if let Some(span) = given(span) {
-            self.watch_progress_notify_interval = span;
-        }
-        self.corrupt_check_time = given(options.corrupt_check_time.map(Duration::from));
-        self.ledger_retention = given(options.ledger_retention.map(Duration::from));
-        let features = options.feature_gates.clone().unwrap_or_default();
-        if features.compact_hash_check() {
-            let span = options.compact_hash_check_time.map(Duration::from);
-            self.compact_hash_check_time = given(span).or(Some(Duration::from_secs(60)));
-        }
-    }
-
-    fn set_log(&mut self, options: &Options) {
-        let LogConfig {
-            level,
-            format,
-            outputs,
-            rotation,
-        } = &mut self.log;
-        *level = options.log_level.unwrap_or(*level);
-        *format = options.log_format.unwrap_or(*format);
-        if let Some(given) = options
-            .log_outputs
-            .as_ref()
-            .filter(|given| !given.0.is_empty())
-        {
-            outputs.clone_from(&given.0);
-        }
-        if options.enable_log_rotation == Some(true) {
-            *rotation = Some(options.log_rotation_config_json.unwrap_or_default());
         }
     }
 }

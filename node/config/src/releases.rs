@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
+use serde_with::SerializeDisplay;
 
 use crate::VERSION;
 use crate::durations::{TextOrNumber, TimeSpan};
@@ -20,7 +21,7 @@ pub fn oldest_release(cluster_version: u32) -> &'static str {
 }
 
 /// The value of `--upgrade-delay`: a duration, or `never`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay)]
 pub struct UpgradeDelay(Duration);
 
 impl UpgradeDelay {
@@ -61,12 +62,6 @@ impl fmt::Display for UpgradeDelay {
             Self::NEVER => f.write_str("never"),
             Self(period) => TimeSpan(period).fmt(f),
         }
-    }
-}
-
-impl Serialize for UpgradeDelay {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(self)
     }
 }
 

@@ -5,9 +5,10 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
+use serde_with::{DeserializeFromStr, SerializeDisplay};
+
 use crate::error::ValueError;
 use crate::old_urls::modernize_url;
-use crate::values::serde_as_text;
 
 /// The longest path of a Unix socket on Linux.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -117,7 +118,7 @@ pub(crate) fn write_comma_separated(
 }
 
 /// URLs to advertise, separated by commas. Each is checked by [`parse_url`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
 pub struct Urls(pub Vec<String>);
 
 impl FromStr for Urls {
@@ -140,18 +141,10 @@ impl fmt::Display for Urls {
     }
 }
 
-serde_as_text!(Urls);
-
-impl From<Urls> for Vec<String> {
-    fn from(urls: Urls) -> Self {
-        urls.0
-    }
-}
-
 /// `name=url,name=url`: peer URLs by member name. A name may occur several times, once per URL. It is empty
 /// for members that were added and never started: `etcdctl member add` prints them so. The list may be empty,
 /// which suits only a node with data.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
 pub struct InitialCluster(pub BTreeMap<String, Vec<String>>);
 
 impl FromStr for InitialCluster {
@@ -181,8 +174,6 @@ impl fmt::Display for InitialCluster {
         write_comma_separated(f, &pairs)
     }
 }
-
-serde_as_text!(InitialCluster);
 
 #[cfg(test)]
 mod tests {

@@ -1,53 +1,18 @@
 //! Values with a fixed set of words, in the syntax of flags, variables and YAML.
 
 use std::fmt;
-use std::marker::PhantomData;
 use std::str::FromStr;
 
-use serde::de::Visitor;
+use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::ValueError;
-
-/// Deserialises a type with its `FromStr`. The error is created inside the visitor, so that
-/// serde_yaml adds the field, line and column to the message.
-pub(crate) struct TextVisitor<T>(pub(crate) PhantomData<T>);
-
-impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for TextVisitor<T> {
-    type Value = T;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("text")
-    }
-
-    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<T, E> {
-        text.parse().map_err(E::custom)
-    }
-}
-
-/// Serialises a type by its `Display` and `FromStr`.
-macro_rules! serde_as_text {
-    ($name:ident) => {
-        impl serde::Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-                s.collect_str(self)
-            }
-        }
-
-        impl<'de> serde::Deserialize<'de> for $name {
-            fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-                d.deserialize_str($crate::values::TextVisitor(std::marker::PhantomData))
-            }
-        }
-    };
-}
-pub(crate) use serde_as_text;
 
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident, $known:literal, {
         $($(#[$vdoc:meta])* $variant:ident = $text:literal $(| $alias:literal)*,)*
     }) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, SerializeDisplay, DeserializeFromStr)]
         pub enum $name {
             $($(#[$vdoc])* $variant,)*
         }
@@ -67,8 +32,6 @@ macro_rules! choice {
                 }
             }
         }
-
-        serde_as_text!($name);
     };
 }
 

@@ -212,7 +212,7 @@ fn the_sample_file_of_etcd_is_accepted() {
         },
         log: crate::LogConfig {
             level: LogLevel::Debug,
-            ..crate::LogConfig::default()
+            ..NodeConfig::default().log
         },
         ..NodeConfig::default()
     };
@@ -329,7 +329,7 @@ fn settings_of_common_manifests_have_an_effect() {
         corrupt_check_time: Some(seconds(240 * 60)),
         log: crate::LogConfig {
             outputs: vec![LogOutput::Stdout],
-            ..crate::LogConfig::default()
+            ..NodeConfig::default().log
         },
         force_new_cluster: true,
         quota_backend_bytes: u64::MAX,
