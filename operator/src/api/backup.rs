@@ -5,6 +5,7 @@ use kube::KubeSchema;
 use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::duration::DurationText;
 use super::ledger::CaSecretRef;
@@ -35,56 +36,46 @@ pub(crate) struct BackupSpec {
 }
 
 /// The place of a backup, and the settings of the pod that uses it.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BackupSettings {
     /// s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///backup/DIRECTORY
     /// with volumeClaimName. Each cluster needs a prefix of its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024), regex(pattern = BACKUP_URL))]
     pub(super) url: Option<String>,
     /// Secret whose keys become environment variables of the pod, such as AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY. Without it, the pod uses its cloud identity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials_secret_ref: Option<SecretRef>,
     /// Secret with a key file from `age-keygen`. Its first key encrypts the backup, and any of its
     /// keys can decrypt it. Keep a copy outside Kubernetes. Without it, the backup is not
     /// encrypted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_secret_ref: Option<KeySecretRef>,
     /// Secret with the CA of the object storage. The public CAs stay trusted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_secret_ref: Option<CaSecretRef>,
     /// Secret with tls.crt and tls.key, which the pod presents to the members. The common name
     /// should be raftery:backup. Required with spec.tls.clientCASecretRef, and unused without it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_secret_ref: Option<SecretRef>,
     /// Environment variables of the pod that are not secret, such as AWS_REGION and
     /// AWS_ENDPOINT_URL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) env: Option<Vec<Variable>>,
     /// An existing PersistentVolumeClaim for a file:// URL, which refers to it as /backup. The
     /// operator never changes or deletes it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) volume_claim_name: Option<String>,
     /// Another existing PersistentVolumeClaim, for temporary files. They take twice the size of
     /// the data, and are not encrypted. Without it, they are on the disk of the Kubernetes node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) scratch_claim_name: Option<String>,
     /// Service account of the pod, for its cloud identity. It must exist. Without it, the pod uses
     /// the members' service account.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) service_account_name: Option<String>,
     /// Labels and annotations of the pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pod_metadata: Option<Metadata>,
     /// CPU, memory and ephemeral storage of the pod. Without them, it requests 50m and 128Mi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resources: Option<ResourceRequirements>,
 }
 

@@ -3,6 +3,7 @@
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::backup::BackupSettings;
 use super::patterns::{BACKUP_HISTORY, TIME};
@@ -24,6 +25,7 @@ pub(crate) struct BootstrapSpec {
 }
 
 /// The backup that a new cluster restores.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.time) || !has(self.revision)")
@@ -35,16 +37,13 @@ pub(crate) struct RestoreSpec {
     pub(super) settings: BackupSettings,
     /// Point-in-time recovery: restores the data as it was at this time, such as
     /// 2027-01-05T10:00:00Z. Default: the newest data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), regex(pattern = TIME))]
     pub(super) time: Option<String>,
     /// Restores the data as it was at this revision. Default: the newest data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub(super) revision: Option<i64>,
     /// The backup history (like a PostgreSQL timeline) to restore from. Only needed if the backup
     /// has several that don't continue each other.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32), regex(pattern = BACKUP_HISTORY))]
     pub(super) history: Option<String>,
     /// What happens if there is no backup, which means that the URL can be listed and contains no

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::metadata::Labels;
 use super::patterns::{CIDR, CLIENT_URL, QUALIFIED_NAME};
 
 /// The Service for clients.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.annotations) || self.annotations.all(k, !k.startsWith('raftery.dev/'))")
@@ -38,31 +40,24 @@ pub(crate) struct ClientService {
     #[schemars(with = "Vec<String>", length(max = 8), inner(length(max = 200), regex(pattern = CLIENT_URL)))]
     pub(crate) advertised_urls: Vec<AdvertisedUrl>,
     /// Additional labels for the Service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<Labels>,
     /// Additional annotations for the Service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("maxProperties" = 64))]
     pub(crate) annotations: Option<BTreeMap<String, String>>,
     /// Port on the Kubernetes nodes, for the types NodePort and LoadBalancer. Default: a free one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) node_port: Option<i32>,
     /// Local keeps the addresses of clients outside Kubernetes. Default: Cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Cluster", "Local"]))]
     pub(crate) external_traffic_policy: Option<String>,
     /// Ranges of addresses that the load balancer admits. Default: all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128), inner(length(max = 43), regex(pattern = CIDR)))]
     pub(crate) load_balancer_source_ranges: Option<Vec<String>>,
     /// The implementation of the load balancer. Default: that of the Kubernetes cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = QUALIFIED_NAME))]
     pub(crate) load_balancer_class: Option<String>,
     /// Whether this Service and the members' DNS names have both IPv4 and IPv6 addresses. Default:
     /// SingleStack, in the first family of the Kubernetes cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["SingleStack", "PreferDualStack", "RequireDualStack"]))]
     pub(crate) ip_family_policy: Option<String>,
 }

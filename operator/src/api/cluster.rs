@@ -6,6 +6,7 @@ use kube::{CustomResource, KubeSchema};
 use raftery_status::ClientAccess;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::auth::AuthSpec;
 use super::backup::{BackupSettings, BackupSpec};
@@ -28,6 +29,7 @@ use super::storage::StorageSpec;
 use super::tls::TlsSpec;
 
 /// Desired state of the cluster.
+#[skip_serializing_none]
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "raftery.dev",
@@ -137,13 +139,11 @@ pub(crate) struct RaftClusterSpec {
     /// Version of the Raftery nodes, 0.11.0 or later. Its minor version must not be newer than
     /// the operator's. Default: the version and image that were rolled out last, or the operator's
     /// version for a new cluster. Upgrading the operator therefore restarts no members.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = VERSION))]
     #[schemars(length(max = 64))]
     pub(crate) version: Option<String>,
     /// Container image of the Raftery nodes. It requires version, which tells the operator what the
     /// image contains. Default: the operator's image for that version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = IMAGE))]
     pub(crate) image: Option<String>,
     /// If true, the operator only updates the status, and applies storage.whenDeleted: Retain.
@@ -151,22 +151,18 @@ pub(crate) struct RaftClusterSpec {
     pub(crate) paused: bool,
     /// If true, the admission policy of the operator's chart refuses to delete this RaftCluster. It
     /// doesn't protect the PVCs, or against the deletion of the CRD.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deletion_protection: Option<bool>,
     /// The sections of the chart's clusterDefaults that don't apply to this cluster: backup,
     /// bootstrap, ledger, storage, resources or monitoring. status.defaults shows those that do.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 6), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) ignore_defaults: Option<Vec<DefaultSection>>,
     /// Where the data of a new cluster comes from. It is read once, when the members have joined for
     /// the first time; later changes have no effect. Default: the chart's clusterDefaults.bootstrap,
     /// or else the cluster restores its own backup from spec.backup, and starts empty if it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<Box<BootstrapSpec>>,
     /// If set, the Deployment `<name>-backup` continuously backs up the cluster to object storage
     /// or a PVC, and a new cluster first restores it. A change restarts no
     /// member. Removing this field keeps the existing backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<BackupSpec>>,
     /// The volume of each member.
     #[serde(default)]
@@ -180,7 +176,6 @@ pub(crate) struct RaftClusterSpec {
     /// CPU and memory of each member. Default: the defaults of a LimitRange in the namespace, or
     /// else requests of 50m and 128Mi and no limits, because all members hold the same data and
     /// would reach a limit together. A change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resources: Option<ResourceRequirements>,
     /// Options of the nodes. A change restarts the pods one at a time.
     #[serde(default)]
@@ -202,7 +197,6 @@ pub(crate) struct RaftClusterSpec {
     /// When the PodDisruptionBudget lets a drain evict a pod that runs but is not ready.
     /// IfHealthyBudget: only while enough others are ready, so a cluster without a quorum blocks
     /// drains. AlwaysAllow: at any time, which can prolong an outage. Default: IfHealthyBudget.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unhealthy_pod_eviction_policy: Option<EvictionPolicy>,
     /// The Service `<name>-client`.
     #[serde(default)]
@@ -211,27 +205,21 @@ pub(crate) struct RaftClusterSpec {
     /// nothing (Plaintext). With TLS and Plaintext, everybody who reaches the client port can read
     /// and change all data, unless auth is set. Members always use TLS among themselves. Default:
     /// MutualTLS. A change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_access: Option<ClientAccess>,
     /// If set, clients must log in as a user, with a certificate or a password. The Secret
     /// `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
     /// authentication on. A change restarts no pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthSpec>,
     /// If true, port 2381 serves /metrics without TLS. A change restarts
     /// the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plain_metrics: Option<bool>,
     /// The PodMonitor for the Prometheus Operator. A change restarts no pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) monitoring: Option<MonitoringSpec>,
     /// Labels and annotations of the Secret `<name>-client`, for example for a tool that copies it
     /// to other namespaces.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_secret: Option<Metadata>,
     /// Labels and annotations of all objects that the operator creates, including pods and PVCs. A
     /// change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) inherited_metadata: Option<Metadata>,
     /// Where the certificates come from.
     /// Default: the operator issues and renews all of them.
@@ -245,15 +233,15 @@ pub(crate) struct RaftClusterSpec {
     #[serde(default)]
     pub(crate) pod_template: PodTemplate,
     /// Removed: use spec.options. A value other than its former default blocks changes of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "opaque_schema")]
     pub(super) raft: Option<Opaque>,
     /// Removed: use spec.scoring. A value other than its former default blocks changes of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "opaque_schema")]
     pub(super) behaviour: Option<Opaque>,
     /// Removed: use spec.resources and spec.podTemplate. A value blocks changes of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "opaque_schema")]
     pub(super) pod: Option<Opaque>,
 }

@@ -59,10 +59,6 @@ impl JsonSchema for AutoCompaction {
         "AutoCompaction".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let revisions = json_schema!({"minimum": 0, "maximum": 1e15, "multipleOf": 1});
         text_or_off(WORDS, PATTERN, revisions)

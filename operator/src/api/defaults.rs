@@ -7,6 +7,7 @@
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::backup::BackupSpec;
 use super::bootstrap::IfMissing;
@@ -21,19 +22,14 @@ pub(super) const NAME: &str = "{name}";
 
 /// A part of a spec. The URL of the backup keeps [`NAMESPACE`] and [`NAME`] until it is applied, so
 /// that a copy of a cluster in another namespace gets a URL of its own.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ClusterDefaults {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) backup: Option<Box<BackupSpec>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bootstrap: Option<BootstrapDefaults>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ledger: Option<Box<LedgerSpec>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) storage: Option<StorageDefaults>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) resources: Option<ResourceRequirements>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) monitoring: Option<MonitoringSpec>,
 }
 

@@ -95,10 +95,6 @@ impl JsonSchema for DurationText {
         "Duration".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         // Not `format: duration`: with that format the API server also accepts invalid durations.
         json_schema!({

@@ -6,12 +6,14 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::duration::DurationText;
 use super::invalid::{InvalidSpec, require};
 use super::size::{Size, cel_quantity};
 
 /// Where the ledger is exported.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = DurationText::rule("spec.ledger.retention", "1h", "87600h"),
@@ -22,16 +24,13 @@ use super::size::{Size, cel_quantity};
 pub(crate) struct LedgerSpec {
     /// MongoDB to which the ledger is exported. Without it, only the members themselves store the
     /// ledger. A change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mongodb: Option<MongodbSpec>,
     /// Exported verdicts and intervals are deleted after this time, 1h to 87600h (ten years), for
     /// example 30d. Default: never. Has no effect without mongodb.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retention: Option<DurationText>,
     /// What happens when MongoDB's volume is nearly full. Stop pauses the export until there is
     /// room again. DropOldest deletes the oldest verdicts and intervals of this cluster. Default:
     /// Stop. A change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) when_full: Option<WhenFull>,
 }
 
@@ -45,6 +44,7 @@ pub(crate) enum WhenFull {
 }
 
 /// Either a MongoDB that the operator runs (managed) or an existing one (uriSecretRef).
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("has(self.managed) != has(self.uriSecretRef)")
@@ -59,26 +59,18 @@ pub(crate) struct MongodbSpec {
     /// The operator runs MongoDB in a single pod with a volume. The Secret `<name>-mongodb`
     /// contains its connection string under the key `uri`. Clients also need ca.crt and client.pem
     /// from the Secret `<name>-mongodb-tls`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) managed: Option<ManagedMongodb>,
     /// Secret with the connection string of an existing MongoDB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uri_secret_ref: Option<SecretKeyRef>,
     /// Secret with the CA that signed the certificate of the existing MongoDB. Default: the public
     /// CAs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_secret_ref: Option<CaSecretRef>,
     /// Whether the connection to the existing MongoDB must use TLS and verify the certificate. If
     /// false, the connection string decides. Default: true, but false for a cluster that was taken
     /// over from release e2a9e84 and has no caSecretRef.
-    #[serde(
-        default,
-        rename = "requireTLS",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(rename = "requireTLS")]
     pub(crate) require_tls: Option<bool>,
     /// Removed: use spec.ledger.retention. A value blocks changes of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retention: Option<String>,
 }
 

@@ -55,10 +55,6 @@ impl JsonSchema for Labels {
         "Labels".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let value = json!({"type": "string", "maxLength": 63, "pattern": LABEL_VALUE});
         map_schema(&value, IS_FREE_LABEL, RESERVED_LABELS)
@@ -68,10 +64,6 @@ impl JsonSchema for Labels {
 impl JsonSchema for Annotations {
     fn schema_name() -> Cow<'static, str> {
         "Annotations".into()
-    }
-
-    fn inline_schema() -> bool {
-        true
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {

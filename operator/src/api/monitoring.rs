@@ -5,25 +5,24 @@ use std::collections::BTreeMap;
 use clap::ArgAction;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::metadata::Labels;
 use super::tls::SecretRef;
 
 /// How Prometheus finds and scrapes the cluster.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MonitoringSpec {
     /// Whether the operator writes the PodMonitor `<name>`. Default: monitoring.enabled of the
     /// operator's chart.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) enabled: Option<bool>,
     /// Labels of the PodMonitor, by which a Prometheus selects it. They are merged with
     /// monitoring.labels of the chart.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<Labels>,
     /// Secret with tls.crt and tls.key for Prometheus. Needed with tls.clientCASecretRef: a
     /// certificate of that CA with the common name raftery:monitoring. Default: `<name>-monitoring`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_secret_ref: Option<SecretRef>,
 }
 

@@ -4,44 +4,37 @@ use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{Notes, backup_stop, mongodb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use serde_with::skip_serializing_none;
 
 use super::defaults::ClusterDefaults;
 use super::metadata::Metadata;
 
 /// What the operator must remember about a cluster across its own restarts.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OperatorNotes {
     /// The installation that manages the cluster: namespace and name of its Lease.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) installation: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) contender: Option<Contender>,
     /// What the nodes run if the spec names no version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) release: Option<Release>,
     /// The last `spec.inheritedMetadata` that has reached all members.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) inherited_metadata: Option<Metadata>,
     /// The last image with which a managed MongoDB was ready.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mongodb_image: Option<String>,
     #[serde(default, skip_serializing_if = "mongodb::image::Notes::is_empty")]
     pub(crate) mongodb: mongodb::image::Notes,
     /// The last value of the annotation `raftery.dev/restart`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<String>,
     /// The time of the last `kubectl rollout restart` of the StatefulSet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rollout_restart: Option<String>,
     /// The default quota is fitted to the volume. Clusters that began without that keep 2Gi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fits_quota: Option<bool>,
     /// The defaults of the installation when the cluster was created, whether they apply or not.
     #[serde(default, skip_serializing_if = "ClusterDefaults::is_empty")]
     pub(crate) defaults: ClusterDefaults,
     /// The image that the cluster ran under the build e2a9e84, if an earlier operator took it over.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retired_image: Option<String>,
     /// The members that responded last were too old for this operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -50,13 +43,11 @@ pub(crate) struct OperatorNotes {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) users: Vec<String>,
     /// `Done` for a cluster that comes from the build e2a9e84.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<String>,
     /// Set until a new cluster with `spec.backup` and without `spec.bootstrap` serves clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restores_own_backup: bool,
     /// Set while a cluster with a backup stops or is stopped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup_stop: Option<backup_stop::Stop>,
     #[serde(flatten)]
     pub(super) planner: Notes,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::compaction::AutoCompaction;
 use super::duration::DurationText;
@@ -23,6 +24,7 @@ pub(crate) const COMPACTION_CHOICE: &str = "with both spec.quotas and spec.optio
     less history, and false rejects all writes";
 
 /// Options of the nodes.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new(format!("{} >= 5 * {}", election_millis(), heartbeat_millis()))
@@ -39,89 +41,68 @@ pub(crate) const COMPACTION_CHOICE: &str = "with both spec.quotas and spec.optio
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OptionsSpec {
     /// Interval between the leader's heartbeats. Default: 100ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heartbeat_interval: Option<DurationText>,
     /// A follower starts an election if it hears nothing from the leader for a random time between
     /// one and two election timeouts. Must be at least five heartbeat intervals. Default: 1s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) election_timeout: Option<DurationText>,
     /// Whether members shorten both timeouts according to measured round-trip times, scheduling
     /// delays and fsync durations. Default: true if electionTimeout is 1s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) adaptive_timers: Option<bool>,
     /// Level of the nodes' logs. Default: info.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["error", "warn", "info", "debug"]))]
     pub(crate) log_level: Option<String>,
     /// How much history automatic compaction keeps: a duration such as 1h, a number of revisions
     /// such as 1000, or Off. Default: the leader compacts the older half of the history when the
     /// quota is nearly reached.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction: Option<AutoCompaction>,
     /// Whether the leader also compacts when the quota or the memory limit is nearly reached, even
     /// history that autoCompaction would keep. It must be set if the spec has both autoCompaction
     /// and quotas. Default: true without autoCompaction, and otherwise false.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auto_compaction_at_quota: Option<bool>,
     /// Maximum request size, 1Ki to 10Mi. Default: 1.5Mi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_request_bytes: Option<Size<KIB, { 10 * MIB }>>,
     /// Maximum response size, 1Mi to 2Gi. Default: 1Gi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_response_bytes: Option<Size<MIB, { 2 * GIB }>>,
     /// Maximum number of operations in a transaction. Default: 128.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub(crate) max_txn_ops: Option<i32>,
     /// Maximum number of keys that a transaction may compare or read while other writes wait.
     /// Default: 20000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub(crate) max_txn_keys: Option<i32>,
     /// Maximum number of concurrent requests and watch streams on one connection. Default: 2048.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 4, max = 1_000_000_000))]
     pub(crate) max_concurrent_streams: Option<i32>,
     /// Time between progress notifications on idle watches, 100ms to 24h. Default: 10m.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) watch_progress_notify_interval: Option<DurationText>,
     /// Time between corruption checks, which compare the data of all members, 1s to 30d. A
     /// difference raises the alarm CORRUPT. Default: never.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) corrupt_check_time: Option<DurationText>,
     /// The connection of a client that sends pings more often than this is closed. Default: 5s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_keepalive_min_time: Option<DurationText>,
     /// A client that has been inactive for this long gets a ping, 1s to 24h. Default: 1m.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_keepalive_interval: Option<DurationText>,
     /// Memory for all requests, responses, watchers and connections of clients, at least 16Mi.
     /// Default: a part of the memory limit, or 3.4Gi without one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pool_memory_bytes: Option<Size<{ 16 * MIB }>>,
     /// Size of the files of the log and the store, 1Mi to 1Gi, and at most 1/32 of storage.size. It
     /// is rounded down to a multiple of 4Ki. Default: 64Mi, or 1/32 of a volume below 2Gi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) segment_bytes: Option<Size<MIB, GIB>>,
     /// Whether the leader serves reads without confirmation from a majority. This saves a round
     /// trip, but can return stale data if clocks drift by more than 1 % or a virtual machine is
     /// paused. Default: false.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lease_reads: Option<bool>,
     /// How a slow member moves its clients to other members. goaway asks them to reconnect, which
     /// moves clients of the Service. hold also delays new connections, which moves clients that
     /// list all members, but blocks those that know no other member. off does neither. Default:
     /// goaway.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shed_clients: Option<ShedClients>,
     /// Whether a leader that has a slow network or is starved of CPU transfers leadership to a
     /// better voter. Default: true.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader_placement: Option<bool>,
     /// Trial period after an upgrade: a duration such as 7d, or never. The members can be rolled
     /// back until each has run the new version for this long. Default: 24h, but only for cluster
     /// versions above 10. Members older than 0.12 ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) upgrade_delay: Option<UpgradeDelayText>,
 }
 

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::metadata::{IS_FREE_LABEL, RESERVED_LABELS};
 use super::patterns::OBJECT_NAME;
@@ -46,42 +47,35 @@ pub(crate) struct PodMetadata {
 }
 
 /// A subset of a pod's spec.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PodSettings {
     /// Affinity rules for scheduling the pods. Without podAntiAffinity, the pods prefer different
     /// Kubernetes nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) affinity: Option<Affinity>,
     /// How pods are spread over the Kubernetes cluster. Default: preferably over zones.
     /// An empty list disables the default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub(crate) topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
     /// Tolerations of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub(crate) tolerations: Option<Vec<Toleration>>,
     /// Labels that a Kubernetes node must have to run the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("maxProperties" = 64))]
     pub(crate) node_selector: Option<BTreeMap<String, String>>,
     /// Priority class of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub(crate) priority_class_name: Option<String>,
     /// Secrets used to pull the images.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub(crate) image_pull_secrets: Option<Vec<LocalObjectReference>>,
     /// Security context of the pods. It replaces the default user and group IDs: set runAsUser, or
     /// leave the IDs out on a platform that assigns them. fsGroup defaults to runAsUser.
     /// runAsNonRoot and seccompProfile keep their restricted defaults unless they are set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) security_context: Option<PodSecurityContext>,
     /// Security context of the members' container. Fields that it leaves out keep their restricted
     /// defaults. It cannot add privileges, and all capabilities are always dropped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(
         validation = Rule::new("!(has(self.privileged) && self.privileged) && !(has(self.allowPrivilegeEscalation) && self.allowPrivilegeEscalation) && !(has(self.capabilities) && has(self.capabilities.add) && self.capabilities.add.size() > 0) && !(has(self.procMount) && self.procMount != 'Default') && !has(self.windowsOptions)")
             .message("must not add privileges: privileged, allowPrivilegeEscalation, capabilities.add, procMount and windowsOptions are not allowed")
@@ -89,19 +83,15 @@ pub(crate) struct PodSettings {
     pub(crate) container_security_context: Option<SecurityContext>,
     /// Service account of the pods. It must exist. Its token is not mounted, because the pods do
     /// not use the Kubernetes API. Default: default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) service_account_name: Option<String>,
     /// Scheduler of the pods. Default: that of Kubernetes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) scheduler_name: Option<String>,
     /// Runtime class of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) runtime_class_name: Option<String>,
     /// When the members' image is pulled. Default: IfNotPresent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Always", "IfNotPresent", "Never"]))]
     pub(crate) image_pull_policy: Option<String>,
 }

@@ -6,6 +6,7 @@ use raftery_plan::quotas;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use serde_with::skip_serializing_none;
 
 use super::invalid::{InvalidSpec, require};
 use super::patterns::{DNS_LABEL, QUOTA_PREFIX, with_words};
@@ -17,6 +18,7 @@ const COMPARED_RULES_MAX: usize = 128;
 const SIZE_PATTERN: &str = r"^[0-9]*\.?[0-9]+( ?([KMGT]iB?|[kKMGT]B?|B)|[eE][0-9]{1,2})?$";
 
 /// A limit on the keys below a prefix.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(validation = Rule::new("has(self.size) || has(self.keys)").message("a quota needs size, keys or both"))]
 pub(crate) struct QuotaSpec {
@@ -28,14 +30,12 @@ pub(crate) struct QuotaSpec {
     #[schemars(length(max = 256), regex(pattern = QUOTA_PREFIX))]
     prefix: String,
     /// If true, the limits apply separately to each child of the prefix, up to the next slash.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     each: Option<bool>,
     /// Limit on the size of the current keys and values, such as 500Mi. Old revisions don't count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "size_schema")]
     size: Option<Quantity>,
     /// Limit on the number of keys.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     keys: Option<i64>,
 }

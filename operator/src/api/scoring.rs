@@ -4,11 +4,13 @@
 use kube::KubeSchema;
 use raftery_behaviour::Scoring;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::duration::DurationText;
 use super::invalid::InvalidSpec;
 
 /// How members are scored.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = DurationText::rule("spec.scoring.window", "100ms", "60s"),
@@ -19,22 +21,17 @@ use super::invalid::InvalidSpec;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ScoringSpec {
     /// Length of a measurement window. Each member gets one verdict per window. Default: 1s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) window: Option<DurationText>,
     /// A member is slow if it takes at least this many times as long as the median member.
     /// Default: 3.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 100))]
     pub(super) slow_ratio: Option<i32>,
     /// A member that takes no longer than this is never considered slow. Default: 5ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) floor: Option<DurationText>,
     /// Time after which a verdict counts half in the Score. Default: 10m.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) half_life: Option<DurationText>,
     /// Time in which the Slowness recovers from its worst value (100) to its best (1).
     /// Default: 1m.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<DurationText>,
 }
 

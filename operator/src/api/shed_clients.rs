@@ -31,10 +31,6 @@ impl JsonSchema for ShedClients {
         "ShedClients".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let no_number = json_schema!({"minimum": 1, "maximum": 0});
         text_or_off(

@@ -67,10 +67,6 @@ impl<const MIN: i64, const MAX: i64> JsonSchema for Size<MIN, MAX> {
         format!("Size{MIN}To{MAX}").into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let (size, min, max) = (cel_quantity("self"), with_unit(MIN), with_unit(MAX));
         let rule = format!(

@@ -9,6 +9,7 @@ use raftery_status::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::defaults::ClusterDefaults;
 use super::notes::OperatorNotes;
@@ -16,35 +17,30 @@ use super::quotas::QuotasStatus;
 use super::removed::opaque_schema;
 
 /// Observed state of the cluster, and what the operator does next.
+#[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RaftClusterStatus {
     /// Generation of the spec that this status refers to; -1 until the operator has seen the spec.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) observed_generation: Option<i64>,
     /// True once the members have joined for the first time. It is set before the cluster accepts
     /// clients, and prevents the operator from ever bootstrapping this cluster again.
     #[serde(default)]
     pub(crate) founded: bool,
     /// Cluster ID, in hexadecimal.
-    #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "clusterID")]
     pub(crate) cluster_id: Option<String>,
     /// Identifies the history of the data, in hexadecimal. It changes when one member continues
     /// alone: after a lost quorum, or as a copy in another namespace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<String>,
     /// Progress of the import. Only for a cluster that was created with spec.bootstrap or spec.backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) import: Option<ImportStatus>,
     /// What spec.backup can restore. The figures are refreshed about every 30 seconds, less often
     /// with many clusters, and stay while the cluster or the backup pod is down.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
     /// The members from which the cluster could continue. Only while the quorum is lost.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery: Option<RecoveryStatus>,
     /// The last restore in place that the annotation raftery.dev/restore requested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreStatus>,
     /// The chart's clusterDefaults that apply, in the form of the spec. They are those from when the
     /// cluster was created, except for what the spec sets or ignores.
@@ -56,16 +52,12 @@ pub(crate) struct RaftClusterStatus {
     #[schemars(schema_with = "opaque_schema")]
     pub(crate) defaults: ClusterDefaults,
     /// Only while a rollout counts against the chart's maxConcurrentRollouts, or waits because of it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rollout: Option<RolloutStatus>,
     /// Pod of the Raft leader.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
     /// Time since which the operator has seen this leader in this term.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader_since: Option<Time>,
     /// Current Raft term.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) term: Option<i64>,
     /// Number of voting members.
     #[serde(default)]
@@ -74,17 +66,13 @@ pub(crate) struct RaftClusterStatus {
     #[serde(default)]
     pub(crate) ready_replicas: i32,
     /// Label selector of the members' pods, for the scale subresource.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<String>,
     /// Last version that was rolled out to all members. It is used if spec.version is not set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<String>,
     /// Image of that version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) image: Option<String>,
     /// The cluster version, the oldest release that supports it, and the trial period after an
     /// upgrade.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_version: Option<ClusterVersionStatus>,
     /// Start times of the replacements that count against spec.healing.maxReplacementsPerHour.
     #[serde(
@@ -94,22 +82,17 @@ pub(crate) struct RaftClusterStatus {
     )]
     pub(crate) replacements: Vec<Time>,
     /// The slow member that is being replaced.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) swap: Option<SwapStatus>,
     /// Members, ordered by ordinal.
     #[serde(default, deserialize_with = "known_members")]
     pub(crate) members: Vec<MemberStatus>,
     /// How clients connect to all running members. Absent while the members differ.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client_access: Option<ClientAccess>,
     /// State of authentication. Absent while it is off and there is no spec.auth.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) auth: Option<AuthStatus>,
     /// The rules of spec.quotas that are full or nearly full. Absent while no rule is in force.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quotas: Option<QuotasStatus>,
     /// The database size, the quota and the free disk space.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) storage: Option<StorageStatus>,
     /// Active alarms. The condition Writable tells whether they refuse writes.
     #[serde(
@@ -119,13 +102,10 @@ pub(crate) struct RaftClusterStatus {
     )]
     pub(crate) alarms: Vec<AlarmStatus>,
     /// Number of ledger windows that members deleted before they were exported to MongoDB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_windows_lost: Option<i64>,
     /// What the operator is doing or waiting for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plan: Option<String>,
     /// The recommended next step, with the command to run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) advice: Option<String>,
     /// The last values of the annotations that the operator has handled.
     #[serde(default)]

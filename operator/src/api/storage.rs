@@ -4,6 +4,7 @@ use kube::KubeSchema;
 use raftery_plan::Growth;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::invalid::{InvalidSpec, require};
 use super::metadata::Annotations;
@@ -17,6 +18,7 @@ pub(super) const SEGMENTS_PER_VOLUME: i64 = raftery_plan::SEGMENTS_PER_VOLUME.ca
 pub(super) const VOLUME_BYTES_MIN: i64 = 2 * SEGMENTS_PER_VOLUME * MIB;
 
 /// The volume of each member.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new(format!("!has(self.quota) || !{}.isGreaterThan(has(self.maxSize) ? {} : {})", cel_quantity("self.quota"), cel_quantity("self.maxSize"), cel_quantity("self.size")))
@@ -33,11 +35,9 @@ pub(crate) struct StorageSpec {
     /// If set, the operator expands the volumes up to this size before they are full, and a default
     /// quota grows with them, which restarts the pods one at a time. Their storage class must allow
     /// expansion.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_size: Option<Size<VOLUME_BYTES_MIN>>,
     /// Storage class of the volumes. Default: the default storage class of the Kubernetes cluster.
     /// After a change, the members migrate to new volumes one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = OBJECT_NAME))]
     pub(crate) storage_class_name: Option<String>,
     /// What happens to the volumes when the RaftCluster is deleted. Retain keeps them, and a new
@@ -48,10 +48,8 @@ pub(crate) struct StorageSpec {
     /// The cluster refuses writes once its database, including old revisions, has reached this
     /// size. From 1Mi to size or maxSize; the files can take twice as much. Default: 2Gi, or for a
     /// new cluster as much of that as its volumes hold. A change restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quota: Option<Size>,
     /// Additional annotations for the PVCs, including that of a managed MongoDB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) annotations: Option<Annotations>,
 }
 

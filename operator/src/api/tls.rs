@@ -5,6 +5,7 @@ use std::time::Duration;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::duration::DurationText;
 use super::invalid::{InvalidSpec, check_range};
@@ -13,6 +14,7 @@ use super::patterns::{HOST, OBJECT_NAME};
 const YEAR: Duration = Duration::from_hours(8760);
 
 /// Where the certificates come from.
+#[skip_serializing_none]
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("has(self.peerSecretRef) == has(oldSelf.peerSecretRef) && (!has(self.peerSecretRef) || self.peerSecretRef.name == oldSelf.peerSecretRef.name)")
@@ -26,22 +28,16 @@ pub(crate) struct TlsSpec {
     /// must name `*.<name>-peers.<namespace>.svc` and allow server and client authentication. Its
     /// CA should sign nothing else. Default: the operator issues one certificate for each member.
     /// Immutable, but the content of the Secret may change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     peer_secret_ref: Option<SecretRef>,
     /// Secret with tls.crt and tls.key, which the members present to clients. Its ca.crt is copied
     /// to the Secret `<name>-client`. Default: the operator issues the certificates. Naming another
     /// Secret restarts the pods one at a time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     server_secret_ref: Option<SecretRef>,
     /// Secret with ca.crt: the CAs whose certificates give clients access to all data, or with
     /// spec.auth the permissions of the user in their common name. Default: the operator's client
     /// CA, with a client certificate in the Secret `<name>-client`. Naming another Secret restarts
     /// the pods one at a time.
-    #[serde(
-        default,
-        rename = "clientCASecretRef",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(rename = "clientCASecretRef")]
     client_ca_secret_ref: Option<SecretRef>,
     /// Additional DNS names and IP addresses at which clients reach the cluster, for example those
     /// of a load balancer. Has no effect with serverSecretRef.

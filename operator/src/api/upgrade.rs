@@ -26,10 +26,6 @@ impl JsonSchema for UpgradeDelayText {
         "UpgradeDelay".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({"type": "string", "pattern": UPGRADE_DELAY, "maxLength": 32})
     }
