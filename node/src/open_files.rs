@@ -55,9 +55,9 @@ fn share(open_files_max: u64, config: &NodeConfig, plan: &MemoryPlan) -> Connect
     ]);
     let shares = for_clients + others.max(for_clients);
     // Only the connections of clients borrow from the memory budget.
-    let others_max = match plan.is_limited {
-        true => (plan.connections_max() / 32).clamp(64, 512),
-        false => CONNECTIONS_MAX.others,
+    let others_max = match plan.budget_bytes {
+        Some(_) => (plan.connections_max() / 32).clamp(64, 512),
+        None => CONNECTIONS_MAX.others,
     };
     let each_other = (open_files_max / 2 / shares.max(1)).min(others_max);
     let rest = open_files_max / 4 * 3 - others * each_other;
@@ -90,10 +90,7 @@ mod tests {
                 listen_metrics_urls: urls(metrics),
                 ..NodeConfig::default()
             };
-            let plan = MemoryPlan {
-                is_limited: false,
-                ..MemoryPlan::new(&config)
-            };
+            let plan = MemoryPlan { budget_bytes: None };
             assert_eq!(
                 share(4_096, &config, &plan),
                 ConnectionLimits { clients, others }

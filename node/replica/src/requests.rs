@@ -1,6 +1,5 @@
 //! Requests of clients to the driver, and the channels for their answers.
 
-pub(crate) mod lease_renewals;
 pub(crate) mod proposer;
 
 use std::sync::Arc;

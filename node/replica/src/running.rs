@@ -20,7 +20,6 @@ use crate::limits::quota::QuotaSettings;
 use crate::memory_gate::MemoryGate;
 use crate::prefix_gate::PrefixGate;
 use crate::requests::ClientRequest;
-use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::Proposer;
 use crate::shared_status::SharedStatus;
 use crate::staging::Staging;
@@ -57,8 +56,6 @@ pub struct RunningMember {
     pub export: Option<ExportHandle>,
     /// Proposes commands.
     pub proposer: Arc<Proposer>,
-    /// Collects renewals of leases.
-    pub(crate) lease_renewer: LeaseRenewer,
     /// Accepts streams from other members.
     pub peer_streams: Arc<PeerStreams>,
     /// Accepts snapshots from leaders.

@@ -51,7 +51,6 @@ use crate::metrics::steps::Step;
 use crate::metrics::verdict_metrics::VerdictMetrics;
 use crate::prefix_gate::PrefixGate;
 use crate::requests::DriverInput;
-use crate::requests::lease_renewals::LeaseRenewer;
 use crate::requests::proposer::{ProposalMetrics, Proposer};
 use crate::running::RunningMember;
 use crate::shared_status::SharedStatus;
@@ -403,7 +402,6 @@ pub fn start(
         staging: Arc::clone(&staging),
         receiving: SnapshotReceiveLock::default(),
     };
-    let lease_renewer = LeaseRenewer(Arc::clone(&proposer));
     let quota_settings = QuotaSettings::of(config);
     let running = Arc::new(RunningMember {
         memory_gate: MemoryGate::new(&shared, quota_settings, metrics),
@@ -420,7 +418,6 @@ pub fn start(
         export,
         request_timeout: proposer.request_timeout,
         proposer,
-        lease_renewer,
         peer_streams,
         snapshots,
         staging,

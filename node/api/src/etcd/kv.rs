@@ -45,7 +45,8 @@ pub(crate) struct KvService {
 
 impl KvService {
     pub(crate) fn new(handle: &Handle, unread: UnreadAnswers) -> Self {
-        let bytes = (MemoryPlan::new(handle.config()).requests / 24)
+        let budget = MemoryPlan::new(handle.config()).budget_bytes;
+        let bytes = (budget.unwrap_or(u64::MAX) / 24)
             .min(container_shares().large_writes_max())
             .clamp(LARGE_WRITES_BYTES_MAX / 8, LARGE_WRITES_BYTES_MAX);
         Self {

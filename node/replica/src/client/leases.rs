@@ -81,7 +81,7 @@ impl Client {
         if let Some(account) = &self.account {
             account.note_renewals(&leases);
         }
-        running.lease_renewer.renew(leases).await
+        running.proposer.renew(leases).await
     }
 
     /// Returns the remaining time of a lease, and its keys if requested. Returns `None` if the lease

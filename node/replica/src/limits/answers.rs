@@ -79,7 +79,7 @@ impl AnswerBudget {
         metrics: &Metrics,
     ) -> Self {
         let threads = match clients.is_limited() {
-            true => (MemoryPlan::new(config).answers / BUDGET_BYTES_PER_THREAD)
+            true => (MemoryPlan::new(config).budget_bytes.unwrap_or(0) / BUDGET_BYTES_PER_THREAD)
                 .clamp(THREADS_MIN, THREADS_MAX),
             false => THREADS_MAX,
         };

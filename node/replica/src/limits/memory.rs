@@ -63,97 +63,43 @@ pub fn container_cpu_statistics() -> Option<PathBuf> {
     container::cpu_statistics()
 }
 
-/// Upper bounds on the pools in bytes. With a limit, each is the whole budget, which [`ClientMemory`] shares out.
+/// The memory of all pools together, which [`ClientMemory`] shares out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryPlan {
-    /// Whether the pools share a budget. Otherwise a single answer or revision may be larger than its pool.
-    pub is_limited: bool,
-    /// Answers that are reserved before they are read.
-    pub answers: u64,
-    /// Answers that can't wait for memory, such as those of small writes.
-    pub unread_answers: u64,
-    /// Events that watchers haven't read.
-    pub watch_events: u64,
-    /// The watchers themselves.
-    pub watchers: u64,
-    /// Requests of clients, from their first byte until they are answered.
-    pub requests: u64,
-    /// Open streams and waiting locks. `None`: only each connection has a limit.
-    pub streams: Option<u64>,
-    /// Connections. `None`: only the number of open files limits them.
-    pub connections: Option<u64>,
-    /// Incomplete requests on the peer port.
-    pub peer_requests: u64,
-    /// Incomplete requests on the admin port.
-    pub admin_requests: u64,
-    /// Unread pages of the ledger.
-    pub ledger_pages: u64,
+    /// `None`: each pool has a fixed size, and a single answer or revision may be larger than its pool.
+    pub budget_bytes: Option<u64>,
 }
 
 impl MemoryPlan {
     /// Returns the plan for these settings and the memory limit of this process.
     #[must_use]
     pub fn new(config: &NodeConfig) -> Self {
-        match Budget::new(container_limit_bytes(), config.pool_memory_bytes) {
-            Some(budget) => Self::sharing(budget.total),
-            None => Self::unlimited(config),
-        }
-    }
-
-    fn unlimited(config: &NodeConfig) -> Self {
-        let few_answers = config.max_response_bytes.saturating_mul(2).max(16 * MIB);
-        Self {
-            is_limited: false,
-            answers: few_answers.min(224 * MIB),
-            unread_answers: 512 * MIB,
-            watch_events: few_answers.min(512 * MIB),
-            watchers: 1_024 * MIB,
-            requests: 1_024 * MIB,
-            streams: None,
-            connections: None,
-            peer_requests: 64 * MIB,
-            admin_requests: 64 * MIB,
-            ledger_pages: 64 * MIB,
-        }
-    }
-
-    fn sharing(total: u64) -> Self {
-        Self {
-            is_limited: true,
-            answers: total,
-            unread_answers: total,
-            watch_events: total,
-            watchers: total,
-            requests: total,
-            streams: Some(total),
-            connections: Some(total),
-            peer_requests: total,
-            admin_requests: total,
-            ledger_pages: total,
-        }
+        let budget = Budget::new(container_limit_bytes(), config.pool_memory_bytes);
+        let budget_bytes = budget.map(|it| it.total);
+        Self { budget_bytes }
     }
 
     /// Returns how many connections a port may have.
     #[must_use]
     pub fn connections_max(&self) -> u64 {
-        self.connections
+        self.budget_bytes
             .map_or(u64::MAX, |bytes| bytes / CONNECTION_BYTES)
     }
 
     /// Logs the budget, and where it comes from.
     pub fn log(&self, config: &NodeConfig) {
-        let source = match (config.pool_memory_bytes, self.is_limited) {
-            (flag, true) if flag > self.requests => {
+        let source = match (config.pool_memory_bytes, self.budget_bytes) {
+            (flag, Some(bytes)) if flag > bytes => {
                 "the container's memory limit, which has no room for --pool-memory-bytes"
             }
             (1.., _) => "--pool-memory-bytes",
-            (0, true) => "the container's memory limit",
-            (0, false) => "defaults, since there is no memory limit",
+            (0, Some(_)) => "the container's memory limit",
+            (0, None) => "defaults, since there is no memory limit",
         };
         info!(
             source,
             container_limit_mib = container_limit_bytes().map(|bytes| bytes / MIB),
-            sum_mib = self.is_limited.then_some(self.requests / MIB),
+            sum_mib = self.budget_bytes.map(|bytes| bytes / MIB),
             "memory for clients"
         );
     }

@@ -158,6 +158,26 @@ impl Proposer {
         }
     }
 
+    /// Renews leases, and returns the time to live of each in seconds; 0 for leases that don't exist. While
+    /// leadership moves, this waits.
+    ///
+    /// # Errors
+    /// If the renewals can't be committed in time.
+    pub(crate) async fn renew(&self, leases: Vec<i64>) -> Result<Vec<u64>, RequestError> {
+        let (reply, answer) = Reply::channel();
+        let first_term = self.shared.term();
+        let request = ClientRequest::Renew {
+            arrived: clock::now(),
+            leases,
+            reply,
+        };
+        let sent = self.clients.send(request).await;
+        sent.map_err(|_| RequestError::Stopped)?;
+        let answer = tokio::time::timeout(self.request_timeout, answer).await;
+        let answer = answer.map_err(|_| self.timeout_error(first_term))?;
+        answer.map_err(|_| RequestError::Stopped)
+    }
+
     fn deadline(&self, began: Instant) -> Instant {
         write_deadline(began, self.shared.last_write_turn(), self.request_timeout)
     }

@@ -12,7 +12,7 @@ use tracing::warn;
 use super::budget::{Budget, KEPT_BYTES_MIN, STALL_MIN, Usage};
 use super::guests::Guests;
 use super::uses::MemoryUse;
-use super::{MemoryPlan, container_limit_bytes};
+use super::{MIB, container_limit_bytes};
 use crate::limits::caller::Caller;
 use crate::limits::log_limit::LogLimit;
 use crate::limits::pool::{Pool, Resource};
@@ -215,22 +215,22 @@ impl Limited {
 }
 
 fn fixed_pool(usage: MemoryUse, config: &NodeConfig, metrics: &Metrics) -> Pool {
-    let (plan, name) = (MemoryPlan::unlimited(config), usage.rules().name);
+    let name = usage.rules().name;
+    let few_answers = config.max_response_bytes.saturating_mul(2).max(16 * MIB);
+    let (answers, events) = (few_answers.min(224 * MIB), few_answers.min(512 * MIB));
     let shared = |size| Pool::shared(name, size, metrics);
     match usage {
         // Two clients can have answers of any size at the same time.
-        MemoryUse::Answers => shared(plan.answers).counting_at_most(plan.answers / 8 * 3),
+        MemoryUse::Answers => shared(answers).counting_at_most(answers / 8 * 3),
         // However large a revision is, several fit.
-        MemoryUse::WatchEvents => shared(plan.watch_events).counting_at_most(plan.watch_events / 8),
-        MemoryUse::Watchers => shared(plan.watchers),
-        MemoryUse::Requests => shared(plan.requests),
+        MemoryUse::WatchEvents => shared(events).counting_at_most(events / 8),
+        MemoryUse::Watchers | MemoryUse::Requests => shared(1_024 * MIB),
         MemoryUse::Calls | MemoryUse::Streams | MemoryUse::Connections | MemoryUse::SendBuffers => {
             shared(UNLIMITED)
         }
-        MemoryUse::PeerRequests => shared(plan.peer_requests),
-        MemoryUse::AdminRequests => shared(plan.admin_requests),
-        MemoryUse::UnreadAnswers => Pool::in_turns(name, plan.unread_answers, metrics),
-        MemoryUse::LedgerPages => Pool::in_turns(name, plan.ledger_pages, metrics),
+        MemoryUse::PeerRequests | MemoryUse::AdminRequests => shared(64 * MIB),
+        MemoryUse::UnreadAnswers => Pool::in_turns(name, 512 * MIB, metrics),
+        MemoryUse::LedgerPages => Pool::in_turns(name, 64 * MIB, metrics),
     }
 }
 

@@ -53,7 +53,7 @@ fn the_flag_caps_what_the_limit_leaves() {
     }
     assert!(Budget::new(None, 0).is_none());
     assert_eq!(
-        MemoryPlan::unlimited(&NodeConfig::default()).connections_max(),
+        MemoryPlan { budget_bytes: None }.connections_max(),
         u64::MAX
     );
 }
