@@ -1,7 +1,6 @@
 //! `raftery ledger`. Each subcommand has its own file.
 
 mod columns;
-pub(crate) mod evidence;
 mod export;
 mod parquet_file;
 mod scores;

@@ -8,7 +8,9 @@ use raftery_client::{Selection, prefix_pattern};
 use raftery_config::shell_quote;
 pub(crate) use raftery_diagnosis::format_date;
 use raftery_diagnosis::text::is_control;
-pub(crate) use raftery_diagnosis::text::{escape_key, format_table, printable, printable_lines};
+pub(crate) use raftery_diagnosis::text::{
+    count, escape_key, format_table, printable, printable_lines,
+};
 use raftery_ledger::VerdictJson;
 use serde::Serialize;
 use serde_json::Value;
@@ -79,11 +81,6 @@ pub(crate) fn escape_controls(json: &str) -> String {
         }
     }
     escaped
-}
-
-/// Formats a number of things: `1 lease`, `2 leases`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 pub(crate) fn format_bytes(bytes: impl TryInto<i64>) -> String {

@@ -28,7 +28,7 @@ pub(crate) async fn run(
     );
     // The leader would hold back writes while it waits for this member.
     ensure!(
-        target.state.level != Level::Bad,
+        target.state.level != Level::Bad && !target.is_stopped(),
         "{name} cannot lead: {}; choose another member",
         target.state.title.to_lowercase()
     );

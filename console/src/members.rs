@@ -75,7 +75,6 @@ pub(crate) struct Members {
 struct Link {
     connection: raftery_client::Link,
     contact: RefCell<Contact>,
-    is_polled: Cell<bool>,
 }
 
 /// Returns the client for Raftery's own calls.
@@ -208,11 +207,9 @@ impl Members {
         };
         let poll = async {
             loop {
-                for link in self
-                    .renew_links()
-                    .into_iter()
-                    .filter(|link| !link.is_polled.replace(true))
-                {
+                for link in self.renew_links().into_iter().filter(|link| {
+                    !std::mem::replace(&mut link.contact.borrow_mut().is_asked_again, true)
+                }) {
                     let members = Rc::clone(self);
                     tokio::task::spawn_local(async move {
                         if members
@@ -223,7 +220,7 @@ impl Members {
                             sleep(REFUSED_PAUSE).await;
                         }
                         members.read_served(&link).await;
-                        link.is_polled.set(false);
+                        link.contact.borrow_mut().is_asked_again = false;
                     });
                 }
                 sleep(POLL_PERIOD).await;
@@ -256,6 +253,7 @@ impl Members {
                 .max(0)
                 .cast_unsigned(),
         }
+        .without_outdated()
     }
 
     /// Returns the name of a member, or else the start of its ID. One that has left gets both if another has its name.
@@ -346,8 +344,8 @@ impl Members {
                     id: None,
                     view: Err(None),
                     earlier: Vec::new(),
+                    is_asked_again: false,
                 }),
-                is_polled: Cell::new(false),
             }),
         };
         *links = self

@@ -19,6 +19,7 @@ pub struct Supervision {
 
 /// A fact for people.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Finding {
     /// How bad it is.
     pub level: Level,
@@ -29,6 +30,21 @@ pub struct Finding {
     /// The heading of its runbook in the manual.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runbook: Option<&'static str>,
+    /// The names of the members that it concerns.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
+    /// The name of its cause among the reasons of the ledger.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The time since it began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
+    /// The start of `text`, if that is followed by `remedy`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<String>,
+    /// The end of `text`, which says what to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
 }
 
 /// How bad a fact is.
@@ -54,6 +70,11 @@ impl Finding {
             title,
             text,
             runbook: None,
+            members: Vec::new(),
+            cause: None,
+            age_seconds: None,
+            evidence: None,
+            remedy: None,
         }
     }
 
@@ -62,5 +83,33 @@ impl Finding {
     pub fn with_runbook(mut self, heading: &'static str) -> Self {
         self.runbook = Some(heading);
         self
+    }
+
+    pub(crate) fn with_cause(mut self, reason: &str, age_ms: Option<u64>) -> Self {
+        self.cause = Some(reason.to_owned());
+        self.age_seconds = age_ms.map(|ms| ms / 1_000);
+        self
+    }
+
+    /// Appends the remedy to the text, which then counts as the evidence.
+    pub(crate) fn with_remedy(mut self, remedy: &str) -> Self {
+        if !remedy.is_empty() {
+            let text = format!("{} {remedy}", self.text);
+            self.evidence = Some(std::mem::replace(&mut self.text, text));
+            self.remedy = Some(remedy.to_owned());
+        }
+        self
+    }
+
+    /// Turns a member's state, or that of a link, into a finding whose title names these members.
+    pub(crate) fn about(mut self, members: &[&str]) -> Self {
+        let title = self.title.to_lowercase().replace("cpu", "CPU");
+        self.title = format!("{}: {title}", members.join(" and "));
+        self.members = Vec::from_iter(members.iter().map(|it| (*it).to_owned()));
+        self
+    }
+
+    pub(crate) fn is_caused_by(&self, reason: &str) -> bool {
+        self.cause.as_deref() == Some(reason)
     }
 }

@@ -2,15 +2,18 @@
 //! next. It is a pure function of [`Sightings`].
 
 mod availability;
+mod causes;
 mod conduct;
 mod data;
 mod histories;
+mod links;
 mod quotas;
 mod remedies;
 mod restores;
 mod split;
 mod states;
 mod symptoms;
+mod verdicts;
 mod versions;
 mod vitals;
 
@@ -25,12 +28,12 @@ use serde::Serialize;
 use tonic::Status;
 
 pub use self::quotas::{Quota, QuotaFill};
-pub use self::states::{POD_REFUSES, explain_shedding};
+pub use self::states::{POD_REFUSES, describe_shedding, explain_shedding};
 pub use self::symptoms::{
     LATE_TIMER_MICROS, SLOW_REQUEST_MICROS, SLOW_SYNC_MICROS, THROTTLED_PERCENT,
 };
 pub use self::versions::trial_end;
-pub use self::vitals::{Vitals, format_bytes, format_date, format_duration, format_percentile};
+pub use self::vitals::{Vitals, format_bytes, format_date, format_percentile};
 use crate::advice::{Invocation, Step};
 use crate::finding::{Finding, Level, Supervision};
 use crate::text;
@@ -71,6 +74,8 @@ pub struct Contact {
     pub view: Result<Rc<MemberResponse>, Option<Status>>,
     /// The responses of all members that were known when this attempt began.
     pub earlier: Vec<Rc<MemberResponse>>,
+    /// A later attempt is under way.
+    pub is_asked_again: bool,
 }
 
 /// The first page.
@@ -112,7 +117,7 @@ pub struct MemberRow {
     pub role: &'static str,
     /// How it is. The text is the evidence.
     pub state: Finding,
-    /// Its slow score, which people read as "Score".
+    /// Its slow score, which people read as "Score". Scores and the verdict are `None` while no leader judges.
     pub score: Option<i32>,
     /// Its fast score, which people read as "Slowness".
     pub fast_score: Option<i32>,
@@ -161,6 +166,8 @@ impl Overview {
     #[must_use]
     pub fn has_problem(&self) -> bool {
         (self.findings.iter().chain([&self.writes])).any(|it| it.level >= Level::Warning)
+            // A script that restarts the members one by one must wait for this one.
+            || self.members.iter().any(MemberRow::is_stopped)
     }
 
     /// Returns roles, states and scores for a terminal.
@@ -186,7 +193,36 @@ impl Overview {
     }
 }
 
+impl MemberRow {
+    /// Returns true if it has announced its stop, and has been absent for only a short time.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.state.is_caused_by("planned_stop")
+    }
+}
+
 impl Sightings {
+    /// Forgets each response that claims a quorum for a member which the leader no longer hears, and which has not
+    /// responded since. Such a member is usually frozen.
+    #[must_use]
+    pub fn without_outdated(mut self) -> Self {
+        let peers = self.leader().into_iter().flat_map(|it| &it.members);
+        let unheard = peers.filter(|it| self.is_heard(it) == Some(false));
+        let unheard = Vec::from_iter(unheard.map(|it| it.id));
+        for contact in &mut self.contacts {
+            let view = contact
+                .view
+                .as_ref()
+                .ok()
+                .filter(|_| contact.is_asked_again);
+            if view.is_some_and(|it| it.has_quorum && unheard.contains(&it.id)) {
+                let cause = format!("{}: no response", contact.address);
+                contact.view = Err(Some(Status::unavailable(cause)));
+            }
+        }
+        self
+    }
+
     /// Returns the diagnosis.
     pub fn overview(&self) -> Overview {
         if let Some(split) = self.split() {
@@ -209,7 +245,12 @@ impl Sightings {
         findings.extend(self.stored_memory());
         findings.extend(self.symptoms());
         findings.extend(current.and_then(|view| self.history_on_full_disks(view)));
-        findings.extend(members.iter().flat_map(|row| self.advise(row)));
+        findings.extend(self.links(&peers));
+        for (peer, row) in peers.iter().zip(&members) {
+            let own =
+                (self.faults(peer).into_iter().chain(self.advise(row))).chain(self.events(peer.id));
+            findings.extend(own.map(|it| it.about(&[&row.name])));
+        }
         findings.extend(self.notices());
         findings.extend(self.prefix_quotas(&writes));
         findings.extend(self.unverified_peer_names());
@@ -304,7 +345,12 @@ impl Sightings {
         self.members_that_respond().into_iter().flat_map(|view| {
             view.notices.iter().map(move |notice| {
                 let title = format!("{}: {}", own_name(view), notice.title);
-                Finding::new(Level::Warning, title, &notice.text)
+                Finding {
+                    members: vec![own_name(view)],
+                    runbook: (notice.title.contains("peer certificate"))
+                        .then_some(causes::CERTIFICATE_RUNBOOK),
+                    ..Finding::new(Level::Warning, title, &notice.text)
+                }
             })
         })
     }
@@ -342,6 +388,11 @@ impl Sightings {
         self.confirmed().filter(|view| view.id == view.leader)
     }
 
+    /// Returns whether the leader hears this follower, if the leader responds.
+    fn is_heard(&self, peer: &Peer) -> Option<bool> {
+        self.leader().and(peer.progress).map(|it| it.is_active)
+    }
+
     fn row(&self, peer: &Peer, peers: &[&Peer]) -> MemberRow {
         let own = self.view(peer.id);
         let is_leader = self.confirmed().is_some_and(|view| view.leader == peer.id);
@@ -351,7 +402,8 @@ impl Sightings {
                 .find(|it| it.id == to.id)?
                 .round_trip_micros
         };
-        let standing = peer.standing.as_ref();
+        // Without a leader, nobody is judged.
+        let standing = self.confirmed().and(peer.standing.as_ref());
         let verdict = standing.and_then(|standing| standing.last_verdict.as_ref());
         let process = own.and_then(|view| view.process);
         MemberRow {
@@ -366,10 +418,10 @@ impl Sightings {
             score: standing.map(|standing| standing.slow),
             fast_score: standing.map(|standing| standing.fast),
             verdict: verdict.map(|verdict| (verdict.points, verdict.reason.clone())),
-            lag_entries: self
-                .leader()
-                .and(peer.progress)
-                .map(|progress| progress.lag_entries),
+            // A leader that has never heard a member assumes that it lacks the whole log.
+            lag_entries: (self.leader().zip(peer.progress))
+                .filter(|(leader, it)| it.is_active || it.lag_entries < leader.last_index)
+                .map(|(_, it)| it.lag_entries),
             disk: own
                 .filter(|view| view.volume_bytes > 0)
                 .map(|view| (view.volume_free_bytes, view.volume_bytes)),
@@ -432,6 +484,8 @@ fn own_name(view: &MemberResponse) -> String {
     found.unwrap_or_else(|| format!("member {}", MemberId(view.id)))
 }
 
+#[cfg(test)]
+mod causes_test;
 #[cfg(test)]
 mod diagnosis_test;
 #[cfg(test)]

@@ -1,13 +1,19 @@
 //! Turns keys and values into text that shows every byte, and controls neither a terminal nor the order of text.
 
 use std::fmt::Write;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use comfy_table::presets::NOTHING;
 
-/// Returns a key as text. Control characters, and bytes that are no UTF-8, become `\xNN`. A backslash is doubled.
+/// Returns a key as text. Control characters, characters that look like nothing or like a space, and bytes that are no
+/// UTF-8 become `\xNN`. A backslash is doubled.
 #[must_use]
 pub fn escape_key(key: &[u8]) -> String {
-    escape(key, is_control)
+    // Ordinary text in a value needs the joiners, the variation selectors and the special spaces.
+    let is_modifier = |c| matches!(c, '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0000}'..='\u{e0fff}');
+    escape(key, |c| {
+        is_control(c) || is_invisible(c) || is_modifier(c) || (c.is_whitespace() && c != ' ')
+    })
 }
 
 /// Text from a cluster, such as the log of a container, must not control the terminal.
@@ -18,6 +24,31 @@ pub fn printable(text: &str) -> String {
 /// Like [`printable`], but keeps line breaks.
 pub fn printable_lines(text: &str) -> String {
     text.replace(|c| c != '\n' && is_control(c), " ")
+}
+
+/// Formats a number of things: `1 lease`, `2 leases`.
+#[must_use]
+pub fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Formats a duration, such as `0.4 ms`, `150 ms` or `2.5 s`.
+#[must_use]
+pub fn format_duration(micros: u64) -> String {
+    let ms = micros as f64 / 1e3;
+    match micros {
+        0..10_000 => format!("{} ms", (ms * 10.0).round() / 10.0),
+        10_000..1_000_000 => format!("{ms:.0} ms"),
+        _ => format!("{} s", (ms / 100.0).round() / 10.0),
+    }
+}
+
+/// Formats the age of a finding.
+pub(crate) fn format_age(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds / 60),
+    }
 }
 
 /// Formats a table in the style of kubectl.
@@ -53,22 +84,34 @@ pub fn unescape_key(mut text: &[u8]) -> Vec<u8> {
 /// Returns a value as text, and whether anything had to be escaped. Line breaks and tabs stay. A value that needs no
 /// escapes keeps its backslashes, so that JSON reads as it was written.
 pub fn escape_value(value: &[u8]) -> (String, bool) {
-    let is_escaped = |c| is_control(c) && !matches!(c, '\n' | '\t');
+    let is_escaped = |c| (is_control(c) || is_invisible(c)) && !matches!(c, '\n' | '\t');
     match std::str::from_utf8(value) {
         Ok(text) if !text.contains(is_escaped) => (text.to_owned(), false),
         _ => (escape(value, is_escaped), true),
     }
 }
 
-/// Returns the start of a long key for a list.
+/// Returns a key for a list, where different keys must look different. A hash stands for the middle of a long one.
 pub fn short_key(key: &[u8]) -> String {
-    const BYTES_MAX: usize = 200;
-    match key.split_at_checked(BYTES_MAX) {
-        Some((start, rest)) if !rest.is_empty() => {
-            format!("{}… ({} bytes)", escape_key(start), key.len())
-        }
-        _ => escape_key(key),
-    }
+    const START_BYTES: usize = 140;
+    const END_BYTES: usize = 60;
+    let text = match key.len() {
+        length if length <= START_BYTES + END_BYTES => escape_key(key),
+        length => format!(
+            "{}…{} ({length} bytes, hash {:08x})",
+            escape_key(&key[..START_BYTES]),
+            escape_key(&key[length - END_BYTES..]),
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(key) >> 32
+        ),
+    };
+    let start = text.strip_suffix(' ').map(|start| format!(r"{start}\x20"));
+    start.unwrap_or(text)
+}
+
+#[rustfmt::skip]
+fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{180e}' | '\u{200b}' | '\u{200e}'
+        | '\u{200f}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{feff}' | '\u{ffa0}' | '\u{fff9}'..='\u{fffb}')
 }
 
 /// Includes the characters that reorder text.
@@ -106,6 +149,28 @@ mod tests {
         let key = b"a\xff\\x41\n";
         assert_eq!(unescape_key(escape_key(key).as_bytes()), key);
         assert_eq!(unescape_key(br"\d\xzz\x4"), br"\d\xzz\x4");
+    }
+
+    #[test]
+    fn different_keys_look_different() {
+        let long = |at| format!("{}x{}", "k".repeat(at), "k".repeat(500 - at));
+        let short =
+            ["a", "a ", "a\u{a0}", "a\u{200b}", "\u{feff}a"].map(|it| short_key(it.as_bytes()));
+        assert_eq!(
+            short,
+            [
+                "a",
+                r"a\x20",
+                r"a\xc2\xa0",
+                r"a\xe2\x80\x8b",
+                r"\xef\xbb\xbfa"
+            ]
+        );
+        assert_ne!(
+            short_key(long(250).as_bytes()),
+            short_key(long(251).as_bytes())
+        );
+        assert!(short_key(long(500).as_bytes()).contains("kx (501 bytes, hash "));
     }
 
     #[test]

@@ -11,7 +11,9 @@ use raftery_status::names::conditions::{
     LEDGER_EXPORTED, NODE_LOST, PEERS_IDENTIFIED, QUORUM_HEALTHY, QUOTAS_APPLIED, READY, STALLED,
     STORAGE_FITS, WRITABLE,
 };
-use raftery_status::names::reasons::{NO_BACKUP, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE};
+use raftery_status::names::reasons::{
+    NO_BACKUP, NO_BACKUP_YET, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE,
+};
 use serde_json::json;
 use tracing::warn;
 
@@ -85,7 +87,7 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         // Every new member waits for its certificates, and every start for a leader. A missing backup is no change.
         let was_stopped = |known: &Condition| known.reason == "Stopped";
         if let Some(condition) = newly(type_, status)
-            && !matches!(&*condition.reason, "Issuing" | NO_BACKUP)
+            && !matches!(&*condition.reason, "Issuing" | NO_BACKUP | NO_BACKUP_YET)
             && !(condition.reason == "NoLeader"
                 && previous.condition(type_).is_some_and(was_stopped))
         {

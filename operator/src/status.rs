@@ -269,7 +269,8 @@ fn condition_values(
     values.extend(quota_levels.map(|levels| (QUOTAS_FIT, quotas::fit(inputs, levels))));
     values.extend(ledger_exported::condition(inputs).map(|value| (LEDGER_EXPORTED, value)));
     values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
-    let after_disaster = disaster_recovery::condition(inputs.desired);
+    let after_disaster =
+        disaster_recovery::condition(inputs.desired, inputs.backup.status.is_some());
     values.extend(after_disaster.map(|value| (DISASTER_RECOVERY_READY, value)));
     values.extend(restore_succeeded::condition(inputs).map(|value| (RESTORE_SUCCEEDED, value)));
     values.extend((inputs.monitoring.clone()).map(|value| (MONITORING_READY, value)));

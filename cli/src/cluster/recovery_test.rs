@@ -220,6 +220,9 @@ fn the_status_shows_survivors_and_imports() {
                      Missing: demo-2";
     assert_says("status", &[&lost()], survivors);
     assert_says("status -o json", &[&lost()], r#""best": "b1""#);
+    let mut leaderless = demo();
+    leaderless["status"]["leader"] = Value::Null;
+    assert_says("status", &[&leaderless], "Active yes - - 8Gi n1 -");
     for (phase, expected) in [
         (
             "Waiting",
@@ -239,6 +242,15 @@ fn the_status_shows_survivors_and_imports() {
             json!({"phase": phase, "revision": 7, "doneBytes": 1024, "totalBytes": 4096});
         assert_says("status", &[&cluster], expected);
     }
+    let mut cluster = demo();
+    cluster["status"]["import"] =
+        json!({"phase": "Waiting", "revision": 0, "doneBytes": 0, "totalBytes": 0});
+    cluster["status"]["operator"]["restoresOwnBackup"] = json!(true);
+    assert_says(
+        "status",
+        &[&cluster],
+        "Import: waiting for the restore of its own backup",
+    );
 }
 
 #[test]

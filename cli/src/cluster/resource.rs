@@ -147,8 +147,9 @@ pub(super) struct Status {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct OperatorNotes {
+    restores_own_backup: bool,
     installation: Option<String>,
     takeover: Option<IgnoredAny>,
 }
@@ -204,6 +205,11 @@ impl RaftCluster {
     /// Returns whether the cluster restores a backup when it is new.
     pub(super) fn restores_backup(&self) -> bool {
         self.spec.bootstrap.backup.is_some() || self.default_of("bootstrap", "backup").is_some()
+    }
+
+    /// Returns whether a new cluster restores `spec.backup` without being asked to.
+    pub(super) fn restores_own_backup(&self) -> bool {
+        self.status.operator.restores_own_backup
     }
 
     /// Returns the size up to which the volumes grow.

@@ -63,7 +63,7 @@ pub(super) fn status(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: &
         columns.push(FREE);
     }
     columns.extend([NODE, VERDICT]);
-    show_members(&status.members, &columns, screen);
+    show_members(cluster, &columns, screen);
     screen.section();
     match freshness.diagnosis {
         Some(Ok(overview)) => {
@@ -117,7 +117,7 @@ pub(super) fn members(cluster: &RaftCluster, freshness: &Freshness<'_>, screen: 
     let columns = [
         POD, ID, ROLE, PHASE, READY, SCORE, SLOWNESS, RANK, CLAIM, NODE,
     ];
-    show_members(&cluster.status.members, &columns, screen);
+    show_members(cluster, &columns, screen);
 }
 
 /// Shows why the status is stale or may be so. Shows nothing if it is current.
@@ -259,6 +259,9 @@ fn describe_import(cluster: &RaftCluster, import: &ImportStatus) -> String {
         Some(ImportPhase::Waiting) if cluster.restores_backup() => {
             "waiting for the restore of spec.bootstrap.backup".to_owned()
         }
+        Some(ImportPhase::Waiting) if cluster.restores_own_backup() => {
+            "waiting for the restore of its own backup, if there is one".to_owned()
+        }
         Some(ImportPhase::Waiting) => format!(
             "waiting for {}",
             cluster.kubectl("raftery import", &["FILE"])
@@ -314,11 +317,16 @@ fn describe_access(cluster: &RaftCluster) -> Option<String> {
     })
 }
 
-fn show_members(members: &[Member], columns: &[Column], screen: &mut Screen) {
+fn show_members(cluster: &RaftCluster, columns: &[Column], screen: &mut Screen) {
+    let mut members = cluster.status.members.clone();
+    // The operator keeps what the last leader has reported.
+    for it in (members.iter_mut()).filter(|_| cluster.status.leader.is_none()) {
+        (it.score, it.fast_score, it.last_verdict) = (None, None, None);
+    }
     if members.is_empty() {
         return screen.paragraph("", "The status lists no members.");
     }
-    screen.columns(columns, members);
+    screen.columns(columns, &members);
 }
 
 fn show_problems(members: &[Member], screen: &mut Screen) {

@@ -195,7 +195,10 @@ impl Story {
         let mut before = self.last.iter().flat_map(|it| &it.verdicts);
         match verdict.reason {
             Reason::JudgedByFollowers { .. } => false,
-            Reason::SlowLinks { .. } => true,
+            Reason::SlowLinks { .. }
+            | Reason::LinkDown { .. }
+            | Reason::LinkLossy { .. }
+            | Reason::WrongClock { .. } => true,
             _ if verdict.points < 0 => true,
             _ => {
                 verdict.is_slow()

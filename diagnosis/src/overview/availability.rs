@@ -8,10 +8,10 @@ use raftery_proto::insight::{MemberResponse, Peer};
 
 use super::histories::{is_quarantined, may_vote};
 use super::symptoms::is_disk_full;
-use super::vitals::format_duration;
 use super::{Sightings, name, own_name};
 use crate::advice::Step;
 use crate::finding::{Finding, Level};
+use crate::text::format_duration;
 
 /// A leader commits verdicts in each window, or every 10 s if it is idle. Without any commit for so long, and for three
 /// windows, writes hang.
@@ -141,11 +141,14 @@ impl Sightings {
         let damaged = names(|it| may_vote(it) && it.lost_values > 0);
         let restored = names(|it| it.is_rolled_back && !is_quarantined(it));
         let absent = self.voters().filter(|peer| self.view(peer.id).is_none());
-        let mut absent = Vec::from_iter(absent.map(name));
+        let mut absent = Vec::from_iter(absent.filter(|it| !self.is_given_up(it.id)).map(name));
         absent.sort();
         let start = (!absent.is_empty()).then(|| {
             let remedy = Remedy::to("regain the quorum without losing a write").start(&absent);
-            format!(" {remedy}")
+            match self.supervision.remedy {
+                "" => format!(" {remedy}"),
+                own => format!(" {own}"),
+            }
         });
         let (start, watch) = (start.unwrap_or_default(), self.command(Step::Watch));
         let (responding, majority) = (survivors.len() - barred.len(), all / 2 + 1);

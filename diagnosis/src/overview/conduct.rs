@@ -3,27 +3,39 @@
 use raftery_behaviour::{DEFECTIVE_SLOW_MAX, FAST_SLOW_MIN};
 use raftery_proto::insight::{MemberResponse, Peer};
 
+use super::Sightings;
+use crate::evidence::describe_reason;
 use crate::finding::{Finding, Level};
 
 /// A follower is distant if it needs so long to reach a majority, and so many times as long as the leader.
 const DISTANT_MICROS_MIN: u64 = 20_000;
 const DISTANT_RATIO_MIN: u64 = 4;
+/// The reasons without points that say nothing against a member's speed.
+const EXCUSED: [&str; 6] = [
+    "not_measured",
+    "planned_stop",
+    "planned_restart",
+    "link_down",
+    "link_lossy",
+    "wrong_clock",
+];
 
-pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberResponse>) -> Finding {
-    let standing = peer.standing.clone().unwrap_or_default();
-    let last = standing.last_verdict.unwrap_or_default();
-    let is_slow = standing.fast >= FAST_SLOW_MIN;
-    let reach = reach_micros(own);
-    let is_distant = (leader.and_then(reach_micros)).is_some_and(|near| {
-        reach >= Some(DISTANT_MICROS_MIN.max(near.saturating_mul(DISTANT_RATIO_MIN)))
-    });
-    let trips = reach.map_or_else(String::new, |micros| {
-        format!(
-            " Its round trip to a majority takes {:.1} ms.",
-            micros as f64 / 1e3
-        )
-    });
-    match &*last.reason {
+impl Sightings {
+    pub(super) fn judge(&self, peer: &Peer, own: &MemberResponse) -> Finding {
+        let standing = peer.standing.clone().unwrap_or_default();
+        let last = standing.last_verdict.unwrap_or_default();
+        let is_slow = standing.fast >= FAST_SLOW_MIN;
+        let reach = reach_micros(own);
+        let is_distant = (self.leader().and_then(reach_micros)).is_some_and(|near| {
+            reach >= Some(DISTANT_MICROS_MIN.max(near.saturating_mul(DISTANT_RATIO_MIN)))
+        });
+        let trips = reach.map_or_else(String::new, |micros| {
+            format!(
+                " Its round trip to a majority takes {:.1} ms.",
+                micros as f64 / 1e3
+            )
+        });
+        match &*last.reason {
         "not_measured" if peer.is_learner => joining(peer),
         "slow_links" if own.leader == peer.id => Finding::new(
             Level::Warning,
@@ -43,16 +55,19 @@ pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberRes
             "Restarted",
             "It has just restarted, which costs points. If that was not intended, read its log.",
         ),
-        reason if last.points < 0 || (is_slow && last.points == 0 && reason != "not_measured") => {
-            Finding::new(
-                Level::Warning,
-                "Penalised",
-                format!(
-                    "Its last verdict is \"{}\".",
-                    reason.replace('_', " ")
-                ),
-            )
-            .with_runbook("RafteryMemberSlow")
+        reason if last.points < 0 || (is_slow && last.points == 0 && !EXCUSED.contains(&reason)) => {
+            let age_ms = self.lasting_ms(peer.id, reason);
+            let mut text = format!("Its last verdict is \"{}\".", reason.replace('_', " "));
+            let recent = self.recent(peer.id).filter(|(it, _)| it.name() == reason);
+            let latest = recent.min_by_key(|(_, seen)| seen.last_ago_ms);
+            text.extend(latest.map(|(it, _)| format!(" {}.", describe_reason(&it, |id| format!("member {id}")))));
+            // A busy machine causes a single penalty now and then.
+            let level = match is_slow || age_ms.is_some() {
+                true => Level::Warning,
+                false => Level::Plain,
+            };
+            let finding = Finding::new(level, "Penalised", text).with_cause(reason, age_ms);
+            finding.with_runbook("RafteryMemberSlow")
         }
         _ if is_slow => Finding::new(
             Level::Plain,
@@ -65,6 +80,7 @@ pub(super) fn judge(peer: &Peer, own: &MemberResponse, leader: Option<&MemberRes
             format!("It is farther from the other members than the leader is, but it is not defective.{trips}"),
         ),
         _ => Finding::new(Level::Good, "Healthy", ""),
+    }
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) fn sightings(
                 id: None,
                 view: result,
                 earlier: Vec::new(),
+                is_asked_again: false,
             },
         )
     };

@@ -18,7 +18,16 @@ pub(super) const DOWN_RUNBOOK: &str = "RafteryMemberDown";
 impl Sightings {
     /// Returns what to do about a member that the others cannot reach.
     pub(super) fn advice_on_absence(&self, id: u64) -> String {
-        if self.supervision.has_operator || !self.supervision.remedy.is_empty() {
+        let has_operator = self.supervision.has_operator || !self.supervision.remedy.is_empty();
+        if self.is_given_up(id) {
+            let remedy = self.replacement(id, "replace it").filter(|_| !has_operator);
+            return format!(
+                "The cluster has given up its writes with accept-loss. Do not start it with its data, because its return \
+                 can quarantine the other members. {}",
+                remedy.map_or(self.supervision.remedy.to_owned(), |it| it.to_string())
+            );
+        }
+        if has_operator {
             return self.supervision.remedy.to_owned();
         }
         let (check, first, second) = match (self.view(id), self.listed(id)) {
@@ -51,6 +60,11 @@ impl Sightings {
         };
         let remedies = first.into_iter().chain(second);
         remedies.fold(check.to_owned(), |text, next| format!("{text} {next}"))
+    }
+
+    /// Returns true if the cluster has continued without this absent member, which may have had newer data.
+    pub(super) fn is_given_up(&self, id: u64) -> bool {
+        self.view(id).is_none() && self.views().any(|it| it.given_up_members.contains(&id))
     }
 
     /// Returns the choices for a quarantined member. Each saves its data first.

@@ -45,6 +45,7 @@ fn seen(earlier: &[Row], now: &[Row], change: impl Fn(&mut MemberResponse)) -> S
         id: Some(row.0),
         view: Ok(respond(row)),
         earlier: earlier.iter().map(respond).collect(),
+        is_asked_again: false,
     });
     Sightings {
         contacts: contacts.collect(),

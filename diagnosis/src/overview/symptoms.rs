@@ -4,10 +4,11 @@
 use raftery_proto::insight::{Certificate, MemberResponse};
 
 use super::conduct::reach_micros;
-use super::vitals::{Vitals, format_date, format_duration, format_percentile, size};
+use super::vitals::{Vitals, format_date, format_percentile, size};
 use super::{Sightings, own_name};
 use crate::advice::Step;
 use crate::finding::{Finding, Level};
+use crate::text::format_duration;
 
 /// From this mean latency on, a disk is slow. Network storage needs a few milliseconds.
 pub const SLOW_SYNC_MICROS: u32 = 50_000;
@@ -188,8 +189,11 @@ impl Sightings {
             });
             let advice = symptom.advice.replace("{}", &self.command(symptom.step));
             let title = format!("{} on {names}", symptom.title);
-            let finding = Finding::new(symptom.level, title, String::from_iter(facts) + &advice);
-            Some(finding.with_runbook(symptom.runbook))
+            let finding = Finding {
+                members: Vec::from_iter(affected.iter().map(|(name, _)| name.clone())),
+                ..Finding::new(symptom.level, title, String::from_iter(facts).trim_end())
+            };
+            Some(finding.with_remedy(&advice).with_runbook(symptom.runbook))
         })
     }
 
@@ -221,7 +225,7 @@ fn free_space(view: &MemberResponse) -> String {
     format!("the volume has {free} of {all} free")
 }
 
-fn lack_of_cpu(view: &MemberResponse) -> Option<String> {
+pub(super) fn lack_of_cpu(view: &MemberResponse) -> Option<String> {
     let recent = view.recent.filter(|it| it.span_ms > 0)?;
     let throttled = 100 * u64::from(recent.throttled_ms) / u64::from(recent.span_ms);
     if throttled >= THROTTLED_PERCENT {

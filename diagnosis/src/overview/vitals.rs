@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use raftery_proto::insight::MemberResponse;
 use serde::Serialize;
 
+use crate::text::format_duration;
+
 /// The figures of a member for about the last 30 seconds.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -46,17 +48,6 @@ impl Vitals {
     pub fn error_percent(&self) -> Option<f64> {
         let all = self.requests.max(self.failed_requests);
         (all > 0).then(|| 100.0 * f64::from(self.failed_requests) / f64::from(all))
-    }
-}
-
-/// Formats a duration, such as `0.4 ms`, `150 ms` or `2.5 s`.
-#[must_use]
-pub fn format_duration(micros: u64) -> String {
-    let ms = micros as f64 / 1e3;
-    match micros {
-        0..10_000 => format!("{} ms", (ms * 10.0).round() / 10.0),
-        10_000..1_000_000 => format!("{ms:.0} ms"),
-        _ => format!("{} s", (ms / 100.0).round() / 10.0),
     }
 }
 

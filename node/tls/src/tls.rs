@@ -20,7 +20,7 @@ use crate::certificate::{Certificate, without_brackets};
 use crate::credentials::{Credentials, Files, OwnCertificate};
 use crate::error::{Error, HandshakeError};
 use crate::settings::{Identity, Settings, Source, Trust};
-use crate::verifier::{Remote, Verifier};
+use crate::verifier::{Remote, Verifier, distrust_of_own};
 
 /// How long an objection to an open connection must last. A reload may read a half-written bundle of CAs,
 /// so this is longer than the time until the next reload.
@@ -136,6 +136,13 @@ impl Tls {
     pub fn outgoing_certificate(&self) -> Option<Certificate> {
         let own = self.credentials.borrow().client_identity.clone()?;
         Some(own.described.clone())
+    }
+
+    /// Returns why a peer that trusts the same CAs would refuse one of the own certificates. Expiry does not count.
+    #[must_use]
+    pub fn distrust_of_own(&self) -> Option<String> {
+        let credentials = self.credentials.borrow().clone();
+        distrust_of_own(&self.settings, &credentials)
     }
 
     /// Does the server's part of a handshake, without a time limit. Returns the client if clients need

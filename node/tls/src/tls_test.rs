@@ -350,3 +350,30 @@ fn a_wildcard_stands_for_one_label() {
         assert_eq!(certificate.names_host(host), expected, "{named} {host}");
     }
 }
+
+#[test]
+fn an_own_certificate_needs_one_of_the_trusted_cas() {
+    let (old, new) = (authority(), authority());
+    let bundle = |all: &[&Authority]| {
+        let pems = all.iter().map(|it| it.pem().certificate.clone());
+        Trust::Authorities(Source::Pem(pems.collect()))
+    };
+    let renewed = new.issue(&profile("a", "localhost")).unwrap();
+    for (trust, is_distrusted) in [
+        (bundle(&[&old]), true),
+        (bundle(&[&old, &new]), false),
+        (Trust::Anyone, false),
+    ] {
+        let tls = Tls::new(Settings {
+            trust,
+            ..settings(&old, &renewed)
+        })
+        .unwrap();
+        let why = tls.distrust_of_own().unwrap_or_default();
+        assert_eq!(
+            why.ends_with("is not signed by a trusted CA"),
+            is_distrusted,
+            "{why}"
+        );
+    }
+}

@@ -243,6 +243,31 @@ impl Remote {
     }
 }
 
+/// Returns why a peer that trusts the same CAs would refuse one of the own certificates. Expiry does not count.
+pub(crate) fn distrust_of_own(settings: &Settings, credentials: &Credentials) -> Option<String> {
+    let outgoing =
+        (credentials.client_identity.as_ref()).filter(|_| settings.requires_client_certificate);
+    let mut uses = [
+        (credentials.identity.as_ref(), Some(String::new())),
+        (outgoing, None),
+    ]
+    .into_iter();
+    uses.find_map(|(own, server_name)| {
+        let own = own.filter(|_| !matches!(settings.trust, Trust::Anyone))?;
+        let described = &own.described;
+        let remote = Remote(Arc::new(Presented {
+            chain: Chain::new(own.key.cert.clone()).ok()?,
+            server_name,
+            time: (SystemTime::now().min(described.not_after)).max(described.not_before),
+            credentials: credentials.clone(),
+        }));
+        let (_, why) = remote
+            .check_chain(settings, credentials, credentials.roots())
+            .err()?;
+        Some(format!("{described} {why}"))
+    })
+}
+
 /// Verifies the other side of one handshake, and remembers the outcome.
 #[derive(Debug)]
 pub(crate) struct Verifier {

@@ -47,14 +47,14 @@ pub(crate) fn admits_successor(view: &ClusterView<'_>, ordinal: u32) -> Result<(
     Err(Box::new(wait.stalls_after(REFUSAL_DEADLINE)))
 }
 
-/// Restarting or removing a live voter needs every other voter to be well.
+/// Restarting or removing a live voter needs every other voter to be well, and one of them to reach a majority.
 pub(crate) fn may_disturb<'a>(
     view: &ClusterView<'a>,
     voter: PlacedMember<'a>,
 ) -> Result<(), Box<Decision>> {
     match view.other_voters(voter).find(|other| !view.is_well(*other)) {
         Some(other) => Err(Box::new(view.wait_for(other.ordinal))),
-        None => Ok(()),
+        None => (view.wait_for_links(voter)).map_or(Ok(()), |wait| Err(Box::new(wait))),
     }
 }
 

@@ -75,6 +75,7 @@ pub(crate) fn hand_over<'a>(
             .is_some_and(|pod| pod.template != view.spec.template);
         (
             view.difference(*other).is_some(),
+            view.voters().any(|it| view.is_cut(*other, it)),
             is_replaced,
             other.member.scores().is_slow_now() || view.slow_since(*other).is_some(),
             view.awaits_audition(*other),

@@ -27,6 +27,7 @@ mod health;
 mod ids;
 mod join;
 mod leadership;
+mod links;
 pub mod mongodb;
 mod moved;
 mod node_pool;

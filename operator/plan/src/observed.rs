@@ -482,6 +482,8 @@ pub struct Member {
     pub fast_score: Option<i64>,
     /// Points and reason of the last verdict.
     pub last_verdict: String,
+    /// The node that reports this cannot reach the member. False if it does not say.
+    pub is_cut_off: bool,
 }
 
 impl Member {

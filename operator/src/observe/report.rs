@@ -166,6 +166,7 @@ fn member_from_wire(member: admin::Member) -> Option<Member> {
         score: member.score,
         fast_score: Some(member.fast_score).filter(|score| *score != 0),
         last_verdict: member.last_verdict,
+        is_cut_off: member.is_cut_off,
     })
 }
 

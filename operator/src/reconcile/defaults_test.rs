@@ -149,20 +149,20 @@ async fn the_warning_of_a_disaster_follows_the_present_defaults() {
     ]
     .map(|restore| json!({"bootstrap": {"backup": restore}}));
     for (spec, at_creation, present, reason) in [
-        (&none, &plain, &plain, "RestoresBackup"),
-        (&own, &none, &none, "RestoresBackup"),
-        (&none, &restoring, &plain, "RestoresBackup"),
-        (&declined, &restoring, &restoring, "RestoresBackup"),
+        (&none, &plain, &plain, "NoBackupYet"),
+        (&own, &none, &none, "NoBackupYet"),
+        (&none, &restoring, &plain, "NoBackupYet"),
+        (&declined, &restoring, &restoring, "NoBackupYet"),
         (&none, &none, &restoring, "NoBackup"),
         (&none, &plain, &moved, "WouldMissBackup"),
         (&none, &restoring, &moved, "WouldMissBackup"),
         (&none, &plain, &none, "WouldMissBackup"),
         (&newest, &plain, &none, "WouldMissBackup"),
         (&old, &restoring, &restoring, "WouldRestoreOldData"),
-        (&none, &plain, &restoring, "RestoresBackup"),
-        (&own, &none, &moved, "RestoresBackup"),
-        (&newest, &plain, &plain, "RestoresBackup"),
-        (&seeded, &plain, &plain, "RestoresBackup"),
+        (&none, &plain, &restoring, "NoBackupYet"),
+        (&own, &none, &moved, "NoBackupYet"),
+        (&newest, &plain, &plain, "NoBackupYet"),
+        (&seeded, &plain, &plain, "NoBackupYet"),
         (&manual, &restoring, &restoring, "WaitsForImport"),
     ] {
         let mut world = World::new();

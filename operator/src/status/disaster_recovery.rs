@@ -1,15 +1,22 @@
 //! `DisasterRecoveryReady`: if the cluster is lost with its volumes, its manifest brings the newest
 //! data back before clients are served.
 
-use raftery_status::names::reasons::NO_BACKUP;
+use raftery_status::names::reasons::{NO_BACKUP, NO_BACKUP_YET};
 
 use super::conditions::ConditionValue;
 use crate::api::{AfterDisaster, DesiredCluster};
 
-pub(super) fn condition(desired: &DesiredCluster) -> Option<ConditionValue> {
+/// `is_written` says that the backup has something to restore.
+pub(super) fn condition(desired: &DesiredCluster, is_written: bool) -> Option<ConditionValue> {
     let then =
         |outcome| format!("If this cluster is lost with its volumes and created again, {outcome}");
     Some(match desired.after_disaster? {
+        AfterDisaster::RestoresBackup if !is_written => ConditionValue::no(
+            NO_BACKUP_YET,
+            then(
+                "its data is gone, because no backup has been written yet. If that lasts, see the condition BackupCurrent.",
+            ),
+        ),
         AfterDisaster::RestoresBackup => {
             ConditionValue::yes("RestoresBackup", then("it restores its backup."))
         }
@@ -38,4 +45,21 @@ pub(super) fn condition(desired: &DesiredCluster) -> Option<ConditionValue> {
             ),
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_written_backup_can_be_restored() {
+        let mut desired = DesiredCluster::example(json!({})).unwrap();
+        desired.after_disaster = Some(AfterDisaster::RestoresBackup);
+        for is_written in [false, true] {
+            let value = condition(&desired, is_written).unwrap();
+            assert_eq!(value.is_true, Some(is_written));
+        }
+    }
 }

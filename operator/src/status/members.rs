@@ -137,19 +137,13 @@ pub(super) fn node_lost(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 }
 
 fn shedding_status(shedding: Shedding) -> SheddingStatus {
-    let (reason, message) = match shedding {
-        Shedding::Behind => (
-            SheddingReason::Behind,
-            "it cannot keep up with the leader".to_owned(),
-        ),
-        Shedding::Slow { delay, usual } => (
-            SheddingReason::Slow,
-            format!("clients wait {delay:.1?} at this member, and {usual:.1?} at the others"),
-        ),
+    let (reason, waits) = match shedding {
+        Shedding::Behind => (SheddingReason::Behind, None),
+        Shedding::Slow { delay, usual } => (SheddingReason::Slow, Some([delay, usual])),
     };
     SheddingStatus {
         reason: reason.into(),
-        message,
+        message: raftery_diagnosis::describe_shedding(waits),
     }
 }
 
@@ -314,7 +308,7 @@ mod tests {
             status = next;
         }
         assert_eq!(notes.len(), 2, "{notes:?}");
-        assert!(notes[0].contains("300.0ms at this member, and 2.0ms"));
+        assert!(notes[0].contains("300 ms at this member, and 2 ms"));
         assert!(notes[1].contains("no longer"));
     }
 

@@ -24,7 +24,12 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         .map(|placed| placed.member.name.clone())
         .collect();
     if unresponsive.is_empty() {
-        ConditionValue::yes("AllVotersResponsive", "all voters respond to the leader")
+        let links = view.describe_cut_links().map(|it| format!(", but {it}"));
+        let message = format!(
+            "all voters respond to the leader{}",
+            links.unwrap_or_default()
+        );
+        ConditionValue::yes("AllVotersResponsive", message)
     } else {
         let message = format!(
             "a quorum responds to the leader, but not {}",

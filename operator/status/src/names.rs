@@ -31,6 +31,7 @@ pub mod reasons {
     pub const MEMORY_NEARLY_FULL: &str = "MemoryNearlyFull";
     pub const NEEDS_ATTENTION: &str = "NeedsAttention";
     pub const NO_BACKUP: &str = "NoBackup";
+    pub const NO_BACKUP_YET: &str = "NoBackupYet";
     pub const POD_FAILING: &str = "PodFailing";
     pub const POD_NOT_READY: &str = "PodNotReady";
     pub const PREFIX_FULL: &str = "PrefixFull";

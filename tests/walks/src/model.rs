@@ -88,6 +88,8 @@ pub struct Model {
     pub expired_templates: BTreeSet<String>,
     /// A network policy keeps the operator from the nodes.
     pub is_operator_cut_off: bool,
+    /// The first ordinal of each pair reports that it cannot reach the second. Raft is not affected.
+    pub cut_links: Vec<(u32, u32)>,
     /// The members of an ended lineage cannot reach those of the new one.
     pub is_split: bool,
     /// Templates whose nodes are older than 0.11.0.
@@ -264,6 +266,7 @@ impl Model {
             refuses_operator: false,
             expired_templates: BTreeSet::new(),
             is_operator_cut_off: false,
+            cut_links: Vec::new(),
             is_split: false,
             old_templates: BTreeSet::new(),
             forced_class: None,

@@ -3,12 +3,11 @@
 use std::cmp::Reverse;
 
 use raftery_behaviour::Reason;
-use raftery_diagnosis::{Level, MemberRow};
+use raftery_diagnosis::{Level, MemberRow, describe_reason};
 
 use super::format::{clock, date, heading, latency, length, list};
 use super::timeline::Moment;
 use crate::cluster::screen::Screen;
-use crate::ledger::evidence::describe;
 use crate::output::count;
 use crate::report::dossier::Dossier;
 use crate::report::story::{Cause, Change, Episode};
@@ -158,7 +157,7 @@ fn outcome(dossier: &Dossier, episode: &Episode) -> String {
 }
 
 fn evidence(cause: &Cause) -> String {
-    let text = describe(&cause.worst.reason);
+    let text = describe_reason(&cause.worst.reason, |id| format!("member {id}"));
     let growth = cause.growth.map(|(now, before)| [now, before].map(latency));
     match (growth, &cause.worst.reason) {
         (Some([now, before]), _) => {

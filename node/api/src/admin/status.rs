@@ -279,6 +279,8 @@ fn encode_members(
             last_verdict: verdict
                 .map(|verdict| format!("{:+} {}", verdict.points, verdict.reason.name()))
                 .unwrap_or_default(),
+            is_cut_off: id != raft.id
+                && !(handle.view().is_connected_to(id) && handle.view().round_trip(id).is_some()),
             ..encode_record(id, record, membership)
         };
         if raft.role == RoleKind::Leader {

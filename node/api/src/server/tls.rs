@@ -18,6 +18,7 @@ pub use self::port::PortTls;
 
 /// How often the files are read. Connections never cause a read, so clients can't load the disk.
 const RELOAD_PERIOD: Duration = Duration::from_secs(1);
+const UNTRUSTED: &str = "untrusted peer certificate";
 
 /// The TLS of all ports. Ports without TLS are `None`.
 #[derive(Clone, Default)]
@@ -79,12 +80,31 @@ impl NodeTls {
         }
     }
 
-    /// Tells the peer port the hosts of the members, until the future is dropped.
+    /// Tells the peer port the hosts of the members, and warns if they would refuse its certificate, until the future is
+    /// dropped.
     pub async fn follow_members(self, handle: Handle) {
         let Some(port) = self.peer else {
             return;
         };
+        let (mut checked, mut was_trusted) = (None, false);
         loop {
+            let (status, outgoing) = (port.tls.status(), port.tls.outgoing_certificate());
+            let has_certificate = status.certificate.is_some();
+            let files = Some((status.certificate, outgoing, status.authorities));
+            if has_certificate && checked != files {
+                checked = files;
+                match port.tls.distrust_of_own() {
+                    None => {
+                        was_trusted = true;
+                        handle.view().withdraw_notice(UNTRUSTED);
+                    }
+                    Some(why) if was_trusted => handle
+                        .view()
+                        .raise_notice(UNTRUSTED, describe_distrust(&why)),
+                    // Each member may have a CA of its own, and trust only those of the others.
+                    Some(_) => {}
+                }
+            }
             let members = handle.members().await.into_values();
             let urls = members.flat_map(|it| it.peer_urls).collect();
             port.tls
@@ -113,6 +133,13 @@ impl NodeTls {
         }
         Ok(())
     }
+}
+
+fn describe_distrust(why: &str) -> String {
+    format!(
+        "Its own {why}. Open connections still work, but members with the same CAs refuse new ones. Restart no member. \
+         Install a peer certificate from the cluster's CA, or add the new CA on all members."
+    )
 }
 
 /// Returns the hosts of the recorded peer URLs, and of those in the settings.

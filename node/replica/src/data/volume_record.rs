@@ -40,6 +40,9 @@ pub(crate) struct VolumeRecord {
     /// See [`raftery_driver::VolumeStatus::evidence`].
     #[prost(btree_map = "fixed64, message", tag = "5")]
     pub(crate) evidence: BTreeMap<u64, Stamp>,
+    /// The members whose writes a user has given up, and that have not returned since.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub(crate) given_up: Vec<u64>,
 }
 
 impl VolumeRecord {

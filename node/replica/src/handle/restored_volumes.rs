@@ -1,5 +1,7 @@
 //! Records and explains what the driver has found out about restored volumes.
 
+use std::time::Duration;
+
 use raftery_config::shell_quote;
 use raftery_driver::{MissingWrites, VolumeStatus};
 use raftery_raft::MemberId;
@@ -11,6 +13,9 @@ use crate::error::RequestError;
 use crate::requests::DriverInput;
 use crate::tasks::driver::Input;
 use crate::transport::codec::encode_stamp;
+
+/// How often a member looks for the return of those whose writes were given up.
+const RETURN_PERIOD: Duration = Duration::from_secs(2);
 
 impl Handle {
     /// Stores and logs the driver's findings, until the member stops.
@@ -33,6 +38,13 @@ impl Handle {
                 }
                 let evidence = status.evidence.iter();
                 record.evidence = (evidence.map(|(id, it)| (id.0, encode_stamp(*it)))).collect();
+                let membership = self.status().map(|it| it.membership);
+                record.given_up.retain(|&id| {
+                    let is_removed = membership
+                        .iter()
+                        .any(|it| it.removed.contains(&MemberId(id)));
+                    !is_removed && self.view().round_trip(MemberId(id)).is_none()
+                });
                 *record != before
             });
             let finding = self.describe_volume_status(&status);
@@ -42,8 +54,10 @@ impl Handle {
                 None => {}
             }
             logged = finding;
-            if changes.changed().await.is_err() {
-                return;
+            let is_waiting = !self.given_up_members().is_empty();
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(RETURN_PERIOD), if is_waiting => {}
             }
         }
     }
@@ -55,6 +69,13 @@ impl Handle {
         running.map_or_else(VolumeStatus::default, |it| {
             it.shared.volume_status.borrow().clone()
         })
+    }
+
+    /// Returns the absent members whose writes a user has given up.
+    #[must_use]
+    pub fn given_up_members(&self) -> Vec<u64> {
+        let running = self.running_cell().get();
+        running.map_or_else(Vec::new, |it| it.volume_record.borrow().given_up.clone())
     }
 
     /// Returns why this member prevents an election although a quorum runs, and what a person can do.
@@ -90,7 +111,12 @@ impl Handle {
     /// # Errors
     /// If no member runs.
     pub async fn accept_loss(&self) -> Result<(), RequestError> {
-        let inputs = &self.running()?.driver.inputs;
+        let (running, status) = (self.running()?, self.volume_status());
+        if status.is_waiting_copy {
+            let awaited = Vec::from_iter(status.awaited.iter().map(|id| id.0));
+            (running.volume_record).send_modify(|record| record.given_up = awaited);
+        }
+        let inputs = &running.driver.inputs;
         let (reply, published) = tokio::sync::oneshot::channel();
         // An error means that the driver has ended, which the reply shows too.
         let _ = inputs.send(DriverInput::AcceptLoss.into());

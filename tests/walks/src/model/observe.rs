@@ -137,7 +137,13 @@ impl Model {
             leader: raft.leader.filter(|_| self.is_live(id)),
             term: raft.term,
             config_index: raft.config_index - u64::from(raft.unlisted.is_some()),
-            members: members.to_vec(),
+            members: Vec::from_iter(members.iter().map(|it| {
+                Member {
+                    is_cut_off: (self.cut_links.iter())
+                        .any(|&(from, to)| from == ordinal && self.member_at(to) == Some(it.id)),
+                    ..it.clone()
+                }
+            })),
             is_joint: raft.joint.is_some(),
             members_may_be_stale: raft.unlisted.is_some(),
             removed: raft.removed.clone(),
@@ -204,6 +210,7 @@ impl Model {
                     score,
                     fast_score: Some(fast_score),
                     last_verdict: "+1 in_time".to_owned(),
+                    is_cut_off: false,
                 }
             })
             .collect()

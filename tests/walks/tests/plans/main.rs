@@ -15,6 +15,7 @@ mod healing;
 mod importing;
 mod incidents;
 mod levers;
+mod links;
 mod moved;
 mod old_members;
 mod placement;

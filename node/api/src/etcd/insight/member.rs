@@ -1,5 +1,7 @@
 //! Describes a member, and how it sees the others.
 
+use raftery_behaviour::Obstacle;
+use raftery_replica::transport::ConnectionFailure;
 use raftery_config::VERSION;
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Availability;
@@ -52,6 +54,8 @@ pub(super) async fn describe(
         round_trip_micros: (handle.view().round_trip(id))
             .filter(|_| handle.view().is_connected_to(id))
             .map(|took| took.as_micros() as u64),
+        clock_offset_ms: handle.view().clock_offset_ms(id),
+        connection_failure: handle.view().connection_failure(id).map(connection_failure),
         progress: (progress.iter().find(|it| it.id == id && id != raft.id)).map(|it| {
             pb::Progress {
                 lag_entries: raft.last_index.0.saturating_sub(it.matched),
@@ -119,6 +123,8 @@ pub(super) async fn describe(
             .is_some_and(|port| port.requires_client_certificate && !port.verifies_client_address),
         notices: handle.view().notices(),
         lost_keys: client.lost_keys(),
+        recent_verdicts: Vec::new(),
+        given_up_members: handle.given_up_members(),
         name: handle.config().name.clone(),
         advertised_peer_urls: handle.config().initial_advertise_peer_urls.clone(),
         data_dir: (std::path::absolute(&handle.config().data_dir).ok())
@@ -135,6 +141,22 @@ async fn membership(handle: &Handle) -> Option<pb::Membership> {
         members: membership.members().map(|id| id.0).collect(),
         removed: membership.removed.iter().map(|id| id.0).collect(),
     })
+}
+
+fn connection_failure(failure: ConnectionFailure) -> pb::ConnectionFailure {
+    use pb::connection_failure::Obstacle as Known;
+    // The name of a new pod resolves late, so its port seems to be blocked for a while.
+    let obstacle = match failure.obstacle {
+        Some(Obstacle::Certificate) => Known::Certificate,
+        _ if failure.is_planned => Known::PlannedStop,
+        Some(Obstacle::BlockedPort) => Known::BlockedPort,
+        None => Known::Unspecified,
+    };
+    pb::ConnectionFailure {
+        obstacle: obstacle.into(),
+        error: failure.error,
+        for_ms: failure.since.elapsed().as_millis() as u64,
+    }
 }
 
 fn certificates(tls: &NodeTls) -> Vec<pb::Certificate> {

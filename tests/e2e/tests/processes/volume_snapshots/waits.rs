@@ -63,6 +63,11 @@ async fn copies_wait_for_the_intact_member_or_a_person() -> Outcome {
         ensure!(text.contains("until m3 can be reached"), "{text}");
         let printed = follow(&cluster, &text).await?;
         ensure!(printed.contains("Clients can write"), "{printed}");
+        let text = finding(&cluster, "m3: unreachable").await?;
+        ensure!(
+            text.contains("Do not start it") && !text.contains("bring it back"),
+            "{text}"
+        );
         check_owner(&cluster.nodes[0], "old").await
     };
     let by_log = async {

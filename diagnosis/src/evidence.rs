@@ -1,15 +1,17 @@
 //! The measurements behind a verdict, as a sentence with units.
 
-use raftery_behaviour::Reason;
-use raftery_diagnosis::format_duration as micros;
+use raftery_behaviour::{MemberId, Reason};
 
-use crate::output::count;
+use crate::text::{count, format_duration as micros};
 
-/// Returns a sentence without a final period, or an empty string if the reason has no measurements.
-pub(crate) fn describe(reason: &Reason) -> String {
+/// Returns a sentence without a final period, or an empty string if the reason has no measurements. `name`
+/// names the other end of a link.
+#[must_use]
+pub fn describe_reason(reason: &Reason, name: impl Fn(MemberId) -> String) -> String {
     let repeated = |what: &str, times: u32| format!("{what} {}", count(times.into(), "time"));
     match *reason {
-        Reason::Led | Reason::NotMeasured | Reason::CaughtUp | Reason::TookOver => String::new(),
+        Reason::Led | Reason::NotMeasured | Reason::TookOver => String::new(),
+        Reason::CaughtUp => "It lagged far behind the leader, and has caught up".to_owned(),
         Reason::AcknowledgedInTime { acknowledged } => format!(
             "It acknowledged {} in time",
             count(acknowledged.into(), "heartbeat")
@@ -110,8 +112,8 @@ pub(crate) fn describe(reason: &Reason) -> String {
         Reason::PeerPortBlocked => {
             "It connects to the leader, but nobody can connect to its peer URL".to_owned()
         }
-        Reason::LinkDown { peer } => format!("It and member {peer} cannot reach each other"),
-        Reason::LinkLossy { peer } => format!("Its link to member {peer} loses packets"),
+        Reason::LinkDown { peer } => format!("It and {} cannot reach each other", name(peer)),
+        Reason::LinkLossy { peer } => format!("Its link to {} loses packets", name(peer)),
         Reason::WrongClock { offset_ms } => format!(
             "Its clock is {} {}",
             millis(offset_ms.unsigned_abs()),
@@ -121,7 +123,12 @@ pub(crate) fn describe(reason: &Reason) -> String {
 }
 
 fn millis(millis: u64) -> String {
-    micros(millis.saturating_mul(1_000))
+    match millis / 60_000 {
+        ..2 => micros(millis * 1_000),
+        minutes @ 2..120 => format!("{minutes} min"),
+        minutes @ 120..2_880 => format!("{} h", (minutes + 30) / 60),
+        minutes => format!("{} days", (minutes + 720) / 1_440),
+    }
 }
 
 #[cfg(test)]
@@ -166,9 +173,22 @@ mod tests {
                 "It missed 3 of 10 heartbeats",
             ),
             (Reason::Restarted { times: 2 }, "It restarted 2 times"),
+            (
+                Reason::LinkLossy { peer: MemberId(3) },
+                "Its link to node-3 loses packets",
+            ),
+            (
+                Reason::WrongClock {
+                    offset_ms: -3_455_999_000,
+                },
+                "Its clock is 40 days behind",
+            ),
             (Reason::Led, ""),
         ] {
-            assert_eq!(describe(&reason), sentence);
+            assert_eq!(
+                describe_reason(&reason, |id| format!("node-{}", id.0)),
+                sentence
+            );
         }
     }
 }
