@@ -1,5 +1,6 @@
 //! The page Clients: the busiest ones of all members together, watchers that lag, and locks.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use raftery_client::{Authorized, is_denial};
@@ -12,6 +13,8 @@ use crate::members::{CALL_TIMEOUT, Members, insight};
 use crate::text::{escape_key, short_key};
 
 const CLIENTS_MAX: usize = 20;
+/// Members before 0.13.0 cut keys to this length, and do not say so.
+const CUT_KEY_BYTES: usize = 256;
 /// In the order of the busiest clients, so many bytes count like one request, as on the members.
 const BYTES_PER_REQUEST: f64 = 4_096.0;
 
@@ -66,25 +69,45 @@ struct Lagging {
 #[serde(rename_all = "camelCase")]
 struct Lock {
     name: String,
+    /// The holder, and the first waiters in their order.
+    claims: Vec<Claim>,
+    /// The number of further waiters.
+    unlisted: u64,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Claim {
     key_hex: String,
-    /// The client that renews the holder's lease.
-    holder: Option<Name>,
     lease: Lease,
-    waiting: u64,
+    renewal: Option<Renewal>,
+}
+
+/// The last grant or renewal of a lease that a member remembers.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Renewal {
+    client: Name,
+    member: String,
+    /// Members before 0.13.0 name only connected clients, without a time.
+    age_ms: Option<u64>,
 }
 
 pub(crate) async fn clients(members: &Members) -> Clients {
-    let ask_for_clients = async |channel| insight(channel).clients(pb::ClientsRequest {}).await;
     let ask_for_locks = async |channel| insight(channel).locks(pb::LocksRequest::default()).await;
-    let ((answers, gaps), locks) = tokio::join!(
-        ask_as_root(members, "clients", ask_for_clients),
-        members.ask_any(CALL_TIMEOUT, ask_for_locks)
-    );
+    let locks = members.ask_any(CALL_TIMEOUT, ask_for_locks).await;
+    let found = locks.iter().flat_map(|it| &it.get_ref().locks);
+    let request = pb::ClientsRequest {
+        leases: found.flat_map(leases).map(|it| it.id).collect(),
+    };
+    let ask_for_clients = async |channel| insight(channel).clients(request.clone()).await;
+    let (answers, gaps) = ask_as_root(members, "clients", ask_for_clients).await;
     let mut page = Clients {
         gaps,
         ..Clients::default()
     };
-    let (mut traffic, mut renewers) = (BTreeMap::<Name, Traffic>::new(), HashMap::new());
+    let mut traffic = BTreeMap::<Name, Traffic>::new();
+    let mut renewers: Vec<(i64, Renewal)> = Vec::new();
     for (member, answer) in answers {
         for one in answer.busiest {
             traffic
@@ -97,19 +120,21 @@ pub(crate) async fn clients(members: &Members) -> Clients {
                 member: member.clone(),
                 watchers: stream.watchers,
                 revisions_behind: stream.revisions_behind,
-                keys: describe_range(&stream.key, &stream.range_end),
+                keys: describe_range(&stream.key, &stream.range_end, &stream.key_lengths),
                 client: stream.client.into(),
             }));
         for renewer in answer.renewers {
-            let client = Name::from(renewer.client);
-            renewers.extend(
-                renewer
-                    .leases
-                    .into_iter()
-                    .map(|lease| (lease, client.clone())),
-            );
+            let renewal = Renewal {
+                client: renewer.client.into(),
+                member: member.clone(),
+                age_ms: renewer.age_ms,
+            };
+            renewers.extend(renewer.leases.into_iter().map(|id| (id, renewal.clone())));
         }
     }
+    // The map keeps the last entry for each lease.
+    renewers.sort_by_key(|(_, it)| Reverse(it.age_ms));
+    let renewers = HashMap::from_iter(renewers);
     page.busiest.extend(traffic.into_values());
     page.busiest.sort_by(|a, b| {
         b.load()
@@ -163,19 +188,37 @@ pub(crate) async fn ask_as_root<T>(
     (answers, gaps)
 }
 
-fn lock(found: &pb::Lock, renewers: &HashMap<i64, Name>) -> Lock {
-    let lease = found.lease.unwrap_or_default();
+fn leases(lock: &pb::Lock) -> impl Iterator<Item = &pb::Lease> {
+    lock.lease.iter().chain(&lock.waiters)
+}
+
+fn lock(found: &pb::Lock, renewers: &HashMap<i64, Renewal>) -> Lock {
     let name_length = found.key.iter().rposition(|byte| *byte == b'/');
+    let name = &found.key[..name_length.unwrap_or_default()];
+    let claim = |lease: &pb::Lease| {
+        let sign = if lease.id < 0 { "-" } else { "" };
+        let suffix = format!("/{sign}{:x}", lease.id.unsigned_abs());
+        Claim {
+            key_hex: hex::encode([name, suffix.as_bytes()].concat()),
+            lease: (*lease).into(),
+            renewal: renewers.get(&lease.id).cloned(),
+        }
+    };
     Lock {
-        name: short_key(&found.key[..name_length.unwrap_or_default()]),
-        key_hex: hex::encode(&found.key),
-        holder: renewers.get(&lease.id).cloned(),
-        lease: lease.into(),
-        waiting: found.waiting,
+        name: short_key(name),
+        claims: leases(found).map(claim).collect(),
+        unlisted: found.waiting.saturating_sub(found.waiters.len() as u64),
     }
 }
 
-pub(crate) fn describe_range(key: &[u8], range_end: &[u8]) -> String {
+/// A member sends only the start of a long key, with the `lengths` of the whole key and range end.
+pub(crate) fn describe_range(key: &[u8], range_end: &[u8], lengths: &[u64]) -> String {
+    let [from, to] = [(key, 0), (range_end, 1)].map(|(start, at)| match lengths.get(at) {
+        Some(&length) if length == start.len() as u64 => escape_key(start),
+        Some(length) => format!("{}… ({length} bytes)", escape_key(start)),
+        None if start.len() < CUT_KEY_BYTES => escape_key(start),
+        None => format!("{}…", escape_key(start)),
+    });
     let is_prefix = match (key.split_last(), range_end.split_last()) {
         (Some((last, start)), Some((end, end_start))) => {
             start == end_start && last.checked_add(1) == Some(*end)
@@ -183,11 +226,11 @@ pub(crate) fn describe_range(key: &[u8], range_end: &[u8]) -> String {
         _ => false,
     };
     match (key, range_end) {
-        (_, []) => short_key(key),
+        (_, []) => from,
         ([] | [0], [0]) => "all keys".to_owned(),
-        (_, [0]) => format!("from {}", short_key(key)),
-        _ if is_prefix => format!("prefix {}", short_key(key)),
-        _ => format!("{} to {}", short_key(key), short_key(range_end)),
+        (_, [0]) => format!("from {from}"),
+        _ if is_prefix => format!("prefix {from}"),
+        _ => format!("{from} to {to}"),
     }
 }
 

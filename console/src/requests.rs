@@ -10,8 +10,9 @@ use crate::clients::{Gaps, Name, ask_as_root, describe_range};
 use crate::members::{Members, insight};
 use crate::text::escape_key;
 
-/// The length of each list.
-const ROWS_MAX: usize = 100;
+/// A member reports no more, so a longer list could have gaps.
+const SLOWEST_MAX: usize = 50;
+const ACTIONS_MAX: usize = 100;
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -86,7 +87,7 @@ fn merge(answers: Vec<(String, pb::RequestsResponse)>) -> Requests {
                 keys: it.keys,
                 request_bytes: it.request_bytes,
                 response_bytes: it.response_bytes,
-                range: describe_range(&it.key, &it.range_end),
+                range: describe_range(&it.key, &it.range_end, &it.key_lengths),
             }));
         page.actions
             .extend(answer.actions.into_iter().rev().map(|it| Action {
@@ -96,9 +97,9 @@ fn merge(answers: Vec<(String, pb::RequestsResponse)>) -> Requests {
             }));
     }
     page.slowest.sort_by_key(|it| Reverse(it.took_micros));
-    page.slowest.truncate(ROWS_MAX);
+    page.slowest.truncate(SLOWEST_MAX);
     page.actions.sort_by_key(|it| Reverse(it.request.at_ms));
-    page.actions.truncate(ROWS_MAX);
+    page.actions.truncate(ACTIONS_MAX);
     page
 }
 

@@ -326,7 +326,10 @@ impl Entrance {
         let place = place.transpose()?;
         let bytes_max = port.bytes_max(method);
         if method.is_long() {
-            client = client.for_stream().with_account(Arc::clone(account));
+            client = client.for_stream();
+        }
+        if method.is_long() || method.service == Service::Lease {
+            client = client.with_account(Arc::clone(account));
         }
         if method.kind == Kind::TwoWay {
             let token = login::token(method, request.headers());

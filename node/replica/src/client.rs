@@ -43,7 +43,7 @@ const KEEPING_WRITES_MAX: usize = 4;
 pub struct Client {
     shared: Arc<Shared>,
     login: Login,
-    /// Only the clients of streams have it.
+    /// Only the clients of streams and of the Lease service have it.
     account: Option<Arc<Account>>,
 }
 

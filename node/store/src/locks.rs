@@ -14,8 +14,10 @@ const VISITS_MAX: usize = 1_000_000;
 /// It also ends early when the names of the locks take so much memory.
 const NAME_BYTES_MAX: usize = 4 << 20;
 const CONTEST_OVERHEAD_BYTES: usize = 100;
+/// A contest lists so many of its waiting claims.
+const WAITERS_MAX: usize = 10;
 
-/// The claim that holds a lock, or leads an election.
+/// A claim to a lock, or a candidacy in an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
     /// The revision at which it was made.
@@ -32,6 +34,8 @@ pub struct Contest {
     pub holder: Claim,
     /// The number of the other claims.
     pub waiting: u64,
+    /// The oldest of these, in the order in which they will hold the lock.
+    pub waiters: Vec<Claim>,
 }
 
 /// Visits the keys that have leases in several steps, so that writes can proceed between them.
@@ -102,20 +106,28 @@ impl LockScan {
         Some((self.take_sorted(), true))
     }
 
-    fn add(&mut self, name: &[u8], claim: Claim) {
+    fn add(&mut self, name: &[u8], mut claim: Claim) {
         let Some(contest) = self.contests.get_mut(name) else {
             self.name_bytes += name.len() + CONTEST_OVERHEAD_BYTES;
             let contest = Contest {
                 holder: claim,
                 waiting: 0,
+                waiters: Vec::new(),
             };
             self.contests.insert(name.to_vec(), contest);
             return;
         };
         contest.waiting += 1;
         if claim.create_revision < contest.holder.create_revision {
-            contest.holder = claim;
+            std::mem::swap(&mut contest.holder, &mut claim);
         }
+        let waiters = &mut contest.waiters;
+        if waiters.len() < WAITERS_MAX {
+            self.name_bytes += size_of::<Claim>();
+        }
+        let place = waiters.partition_point(|it| it.create_revision < claim.create_revision);
+        waiters.insert(place, claim);
+        waiters.truncate(WAITERS_MAX);
     }
 
     fn take_sorted(&mut self) -> Vec<Contest> {

@@ -150,6 +150,19 @@ fn the_oldest_claim_holds_a_lock() {
     );
 }
 
+#[test]
+fn the_first_waiters_are_listed_in_their_order() {
+    let mut store = TestStore::new();
+    for lease in (1..=20).rev() {
+        store.grant(lease);
+        put(&mut store, &format!("x/{lease:x}"), 0, lease);
+    }
+    let (found, _) = LockScan::new(everything()).step(&store, 99).unwrap();
+    let waiters = Vec::from_iter(found[0].waiters.iter().map(|it| it.lease));
+    assert_eq!((found[0].holder.lease, found[0].waiting), (20, 19));
+    assert_eq!(waiters, Vec::from_iter((10..20).rev()));
+}
+
 /// Returns the first bytes of the names on each page. Takes as many steps as there are keys.
 fn pages(store: &TestStore, ranges: &[KeyRange], filter: &str, keys_max: usize) -> Vec<String> {
     let (mut pages, mut next) = (Vec::new(), Some(Bytes::new()));

@@ -260,6 +260,7 @@ fn slow_requests_appear_without_their_keys() {
             response_bytes: 5 << 20,
             key: "PLANTED".into(),
             range_end: "PLANTEE".into(),
+            key_lengths: vec![7, 7],
         }];
         dossier.add_requests(
             name,

@@ -39,7 +39,7 @@ pub(super) struct Ending {
 
 #[derive(Default)]
 struct Details {
-    range: Option<[Bytes; 2]>,
+    range: Option<([Bytes; 2], [u64; 2])>,
     /// Only an administrative request has one.
     subject: Option<String>,
     error: String,
@@ -123,7 +123,7 @@ impl Ending {
             });
         }
         if is_slow {
-            let [key, range_end] = details.range.unwrap_or_default();
+            let ([key, range_end], key_lengths) = details.range.unwrap_or_default();
             let request = pb::SlowRequest {
                 at_unix_ms,
                 method: method.path.to_owned(),
@@ -135,6 +135,7 @@ impl Ending {
                 response_bytes: self.sent_bytes.saturating_sub(HEAD_BYTES as u64),
                 key,
                 range_end,
+                key_lengths: key_lengths.into(),
             };
             // An open console would otherwise fill the list that it shows.
             journal.add_slow(request, !method.is_for_console());

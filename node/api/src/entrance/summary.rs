@@ -13,9 +13,9 @@ use crate::methods::Method;
 /// Keys are truncated to this length.
 const KEY_BYTES_MAX: usize = 256;
 
-/// Returns copies of the key and the range end of a get, a put or a delete, or of the first range of a transaction.
-/// Returns `None` for other methods, and for a malformed message.
-pub(super) fn key_range(method: &Method, message: &Bytes) -> Option<[Bytes; 2]> {
+/// Returns copies of the key and the range end of a get, a put or a delete, or of the first range of a transaction,
+/// and their whole lengths. Returns `None` for other methods, and for a malformed message.
+pub(super) fn key_range(method: &Method, message: &Bytes) -> Option<([Bytes; 2], [u64; 2])> {
     let op = match method.name() {
         "Range" => Op::RequestRange(decode(message)?),
         "Put" => Op::RequestPut(decode(message)?),
@@ -24,7 +24,8 @@ pub(super) fn key_range(method: &Method, message: &Bytes) -> Option<[Bytes; 2]> 
         _ => return None,
     };
     let copy = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]);
-    Some(first_range(&op).unwrap_or_default().map(copy))
+    let range = first_range(&op).unwrap_or_default();
+    Some((range.map(copy), range.map(|key| key.len() as u64)))
 }
 
 fn first_range(op: &Op) -> Option<[&[u8]; 2]> {
@@ -127,13 +128,14 @@ mod tests {
             ..Default::default()
         };
         let range = |txn: &pb::TxnRequest| key_range(method("Txn"), &txn.encode_to_vec().into());
-        assert_eq!(range(&txn).unwrap(), [&[b'k'; KEY_BYTES_MAX][..], &[]]);
+        assert_eq!(range(&txn).unwrap().0, [&[b'k'; KEY_BYTES_MAX][..], &[]]);
+        assert_eq!(range(&txn).unwrap().1, [999, 0]);
         txn.compare.push(pb::Compare {
             key: "a".into(),
             range_end: "b".into(),
             ..Default::default()
         });
-        assert_eq!(range(&txn).unwrap(), ["a", "b"]);
+        assert_eq!(range(&txn).unwrap().0, ["a", "b"]);
         assert_eq!(key_range(method("Txn"), &Bytes::from_static(&[255])), None);
     }
 

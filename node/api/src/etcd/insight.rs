@@ -5,9 +5,10 @@ mod history;
 mod ledger;
 mod member;
 mod recorder;
+mod verdicts;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raftery_proto::insight as pb;
@@ -20,6 +21,7 @@ use raftery_store::Usage;
 use tonic::{Request, Response, Status};
 
 use self::recorder::Recorder;
+use self::verdicts::RecentVerdicts;
 use super::large::respond;
 use super::{client_of, open};
 use crate::journal::Journal;
@@ -33,7 +35,10 @@ const KEY_BYTES_MAX: usize = 2 << 20;
 /// The keys of watchers are cut to this length.
 const WATCHED_KEY_BYTES_MAX: usize = 256;
 const CLIENTS_MAX: usize = 50;
-const RENEWERS_MAX: usize = 1_000;
+/// Enough for the holders and the listed waiters of all locks in an answer.
+const RENEWERS_MAX: usize = 11 * ITEMS_MAX;
+/// If nobody has asked for the clients lately, their rates are measured for this time.
+const RATES_PERIOD: Duration = Duration::from_millis(500);
 
 pub(super) struct InsightService(pub(super) UnreadAnswers, pub(super) Sources);
 
@@ -41,6 +46,7 @@ pub(super) struct InsightService(pub(super) UnreadAnswers, pub(super) Sources);
 pub(crate) struct Sources {
     tls: NodeTls,
     recorder: Arc<Recorder>,
+    verdicts: Arc<RecentVerdicts>,
 }
 
 impl Sources {
@@ -52,7 +58,12 @@ impl Sources {
         durations: impl Iterator<Item = Histogram>,
     ) -> Self {
         let recorder = Recorder::start(handle.clone(), Arc::clone(journal), durations);
-        Self { tls, recorder }
+        let verdicts = RecentVerdicts::start(handle.clone());
+        Self {
+            tls,
+            recorder,
+            verdicts,
+        }
     }
 }
 
@@ -63,8 +74,9 @@ impl Insight for InsightService {
         &self,
         request: Request<pb::MemberRequest>,
     ) -> Result<Response<pb::MemberResponse>, Status> {
-        let Sources { tls, recorder } = &self.1;
-        let member = member::describe(&client_of(&request)?, tls, recorder).await?;
+        let Sources { tls, recorder, .. } = &self.1;
+        let mut member = member::describe(&client_of(&request)?, tls, recorder).await?;
+        member.recent_verdicts = self.1.verdicts.summary();
         respond(&self.0, None, move || member).await
     }
 
@@ -158,12 +170,13 @@ impl Insight for InsightService {
         let (client, request) = open(request)?;
         let (found, is_complete) = client.locks(&request.prefix, ITEMS_MAX).await?;
         let mut fits = key_budget();
-        let locks = (found.iter()).take_while(|(contest, _)| fits(contest.holder.key()));
-        let locks = Vec::from_iter(locks.map(|(contest, times)| pb::Lock {
+        let locks = (found.iter()).take_while(|(contest, ..)| fits(contest.holder.key()));
+        let locks = Vec::from_iter(locks.map(|(contest, times, waiters)| pb::Lock {
             key: Bytes::copy_from_slice(contest.holder.key()),
             lease: Some(lease(*times)),
             create_revision: contest.holder.create_revision,
             waiting: contest.waiting,
+            waiters: waiters.iter().copied().map(lease).collect(),
         }));
         let is_complete = is_complete && locks.len() == found.len();
         respond(&self.0, None, move || pb::LocksResponse {
@@ -217,7 +230,10 @@ impl Insight for InsightService {
         &self,
         request: Request<pb::ClientsRequest>,
     ) -> Result<Response<pb::ClientsResponse>, Status> {
-        let client = client_of(&request)?;
+        let (client, request) = open(request)?;
+        if client.handle().accounts().restart_old_rates(Instant::now()) {
+            tokio::time::sleep(RATES_PERIOD).await;
+        }
         let streams = client.lagging_streams(ITEMS_MAX).await?;
         let (accounts, revision) = (
             client.handle().accounts(),
@@ -230,11 +246,15 @@ impl Insight for InsightService {
             revisions_behind: revision + 1 - laggard.next_revision,
             key: cut(&laggard.key),
             range_end: cut(&laggard.range_end),
+            key_lengths: vec![laggard.key.len() as u64, laggard.range_end.len() as u64],
         });
-        let renewers = accounts.renewers(RENEWERS_MAX).into_iter();
-        let renewers = renewers.map(|(client, leases)| pb::Renewer {
-            client: Some(name(&client)),
-            leases,
+        let renewers = request.leases.iter().take(RENEWERS_MAX).filter_map(|&id| {
+            let (client, at) = accounts.renewer(id)?;
+            Some(pb::Renewer {
+                client: Some(name(&client)),
+                leases: vec![id],
+                age_ms: Some(at.elapsed().as_millis() as u64),
+            })
         });
         let busiest = accounts.busiest(Instant::now(), CLIENTS_MAX);
         let response = pb::ClientsResponse {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use raftery_state::auth::{Auth, Need};
 use raftery_store::{
-    Children, Contest, KeyPage, KeyPageScan, KeyRange, KeyVersions, LockScan, UsageScan,
+    Children, Claim, Contest, KeyPage, KeyPageScan, KeyRange, KeyVersions, LockScan, UsageScan,
 };
 
 use super::{Client, reading};
@@ -85,8 +85,8 @@ impl Client {
         })
     }
 
-    /// Returns up to `limit` locks and elections below `prefix`, each with the lease of its holder, and whether
-    /// these are all.
+    /// Returns up to `limit` locks and elections below `prefix`, each with the leases of its holder and of its first
+    /// waiters, and whether these are all.
     ///
     /// # Errors
     /// As [`Client::usage`].
@@ -94,7 +94,7 @@ impl Client {
         &self,
         prefix: &[u8],
         limit: usize,
-    ) -> Result<(Vec<(Contest, LeaseTimes)>, bool), RequestError> {
+    ) -> Result<(Vec<(Contest, LeaseTimes, Vec<LeaseTimes>)>, bool), RequestError> {
         let running = self.handle().running_and_open()?;
         let mut scan = LockScan::new(self.readable_below(prefix).await?);
         let step = move |state: &State, visits| scan.step(&state.store, visits);
@@ -102,8 +102,10 @@ impl Client {
         let is_complete = is_complete && contests.len() <= limit;
         let state = running.read_state().await;
         let with_lease = contests.into_iter().take(limit).filter_map(|contest| {
-            let lease = LeaseTimes::read(running, &state, contest.holder.lease)?;
-            Some((contest, lease))
+            let read = |claim: &Claim| LeaseTimes::read(running, &state, claim.lease);
+            let lease = read(&contest.holder)?;
+            let waiters = contest.waiters.iter().filter_map(read).collect();
+            Some((contest, lease, waiters))
         });
         Ok((with_lease.collect(), is_complete))
     }

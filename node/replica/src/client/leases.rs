@@ -1,5 +1,7 @@
 //! Requests of etcd's Lease service.
 
+use std::time::Instant;
+
 use raftery_config::NodeConfig;
 use raftery_state::MemoryNeed;
 use raftery_state::auth::Need;
@@ -50,7 +52,9 @@ impl Client {
         let command = Command::GrantLease { lease: id, ttl_s };
         match running.proposer.replicate_as(&self.login, &command).await? {
             (_, Outcome::LeaseChanged(revision)) => {
-                Ok((header_at(running, revision?), GrantedLease { id, ttl_s }))
+                let header = header_at(running, revision?);
+                self.note_renewals([id]);
+                Ok((header, GrantedLease { id, ttl_s }))
             }
             _ => Err(RequestError::LeaderChanged),
         }
@@ -78,10 +82,17 @@ impl Client {
     pub async fn renew_leases(&self, leases: Vec<i64>) -> Result<Vec<u64>, RequestError> {
         let running = self.handle().running_and_serving()?;
         self.authorize(Need::UseLeases(&leases)).await?;
+        let ttls = running.proposer.renew(leases.clone()).await?;
+        let existing = leases.into_iter().zip(&ttls).filter(|(_, ttl)| **ttl > 0);
+        self.note_renewals(existing.map(|(lease, _)| lease));
+        Ok(ttls)
+    }
+
+    fn note_renewals(&self, leases: impl IntoIterator<Item = i64>) {
         if let Some(account) = &self.account {
-            account.note_renewals(&leases);
+            let accounts = self.handle().accounts();
+            accounts.note_renewals(Instant::now(), &account.name, leases);
         }
-        running.proposer.renew(leases).await
     }
 
     /// Returns the remaining time of a lease, and its keys if requested. Returns `None` if the lease

@@ -1,6 +1,6 @@
 //! Counts the requests, bytes and time of each client, and finds the busiest ones. A client is a user at an address.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::ops::{AddAssign, Sub};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,8 +12,10 @@ const ACCOUNTS_KEPT: usize = 2_048;
 const RATE_PERIOD_MIN: Duration = Duration::from_secs(2);
 /// In the order of the busiest clients, so many bytes count like one request.
 const BYTES_PER_REQUEST: f64 = 4_096.0;
-/// An account remembers so many renewed leases. A client with locks usually has one.
-const LEASES_KEPT: usize = 16;
+/// Rates over a longer time no longer show who is busy now.
+const RATE_PERIOD_MAX: Duration = Duration::from_secs(10);
+/// The client of a lease is known until at least so many other leases were renewed. Both maps take up to 2 MB together.
+const LEASES_KEPT: usize = 14_000;
 
 /// The name of a client.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -33,8 +35,6 @@ pub struct Account {
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
     request_micros: AtomicU64,
-    /// The leases that it has renewed last.
-    leases: Mutex<VecDeque<i64>>,
 }
 
 /// The values of an account's counters.
@@ -65,7 +65,11 @@ pub struct Statement {
 
 /// The accounts of a member.
 #[derive(Debug)]
-pub struct Accounts(Mutex<Table>);
+pub struct Accounts {
+    table: Mutex<Table>,
+    /// The last grant or renewal of each lease. When the first map is full, it replaces the second.
+    renewals: Mutex<[HashMap<i64, (ClientName, Instant)>; 2]>,
+}
 
 #[derive(Debug)]
 struct Table {
@@ -89,17 +93,19 @@ impl Accounts {
     /// Creates a table without accounts.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        Self(Mutex::new(Table {
+        let table = Mutex::new(Table {
             rows: HashMap::new(),
             rows_max: 2 * ACCOUNTS_KEPT,
             dropped: Traffic::default(),
             marked_at: [now; 2],
-        }))
+        });
+        let renewals = Mutex::default();
+        Self { table, renewals }
     }
 
     /// Returns the account of a client. It stays in the table while anybody holds it.
     pub fn open(&self, name: ClientName) -> Arc<Account> {
-        let mut table = lock(&self.0);
+        let mut table = lock(&self.table);
         if table.rows.len() >= table.rows_max {
             table.drop_quiet_rows();
         }
@@ -112,7 +118,7 @@ impl Accounts {
 
     /// Returns the traffic of all clients that the member has ever had.
     pub fn total(&self) -> Traffic {
-        let table = lock(&self.0);
+        let table = lock(&self.table);
         let mut total = table.dropped;
         (table.rows.values()).for_each(|row| total += row.account.traffic());
         total
@@ -120,7 +126,7 @@ impl Accounts {
 
     /// Returns up to `limit` clients, the busiest first. Recent traffic is that since an earlier call.
     pub fn busiest(&self, now: Instant, limit: usize) -> Vec<Statement> {
-        let table = &mut *lock(&self.0);
+        let table = &mut *lock(&self.table);
         if now - table.marked_at[1] >= RATE_PERIOD_MIN {
             table.marked_at = [table.marked_at[1], now];
             for row in table.rows.values_mut() {
@@ -141,15 +147,36 @@ impl Accounts {
         statements.collect()
     }
 
-    /// Returns up to `limit` clients with the leases that they have renewed last.
-    pub fn renewers(&self, limit: usize) -> Vec<(ClientName, Vec<i64>)> {
-        let table = lock(&self.0);
-        let connected = table.rows.values().filter(|row| row.is_held());
-        let renewers = connected.filter_map(|Row { account, .. }| {
-            let leases = Vec::from_iter(lock(&account.leases).iter().copied());
-            (!leases.is_empty()).then(|| (account.name.clone(), leases))
-        });
-        renewers.take(limit).collect()
+    /// Lets recent traffic count from `now` if it would otherwise cover a long time. Returns true if it did.
+    pub fn restart_old_rates(&self, now: Instant) -> bool {
+        let table = &mut *lock(&self.table);
+        let is_old = now - table.marked_at[0] > RATE_PERIOD_MAX;
+        if is_old {
+            table.marked_at = [now; 2];
+            (table.rows.values_mut()).for_each(|row| row.marks = [row.account.traffic(); 2]);
+        }
+        is_old
+    }
+
+    /// Returns the client that last requested or renewed a lease at this member, and when it did.
+    pub fn renewer(&self, lease: i64) -> Option<(ClientName, Instant)> {
+        let renewals = lock(&self.renewals);
+        renewals.iter().find_map(|it| it.get(&lease)).cloned()
+    }
+
+    pub(crate) fn note_renewals(
+        &self,
+        now: Instant,
+        client: &ClientName,
+        leases: impl IntoIterator<Item = i64>,
+    ) {
+        let [newer, older] = &mut *lock(&self.renewals);
+        for lease in leases {
+            if newer.len() == LEASES_KEPT {
+                *older = std::mem::take(newer);
+            }
+            newer.insert(lease, (client.clone(), now));
+        }
     }
 }
 
@@ -193,7 +220,6 @@ impl Account {
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
             request_micros: AtomicU64::new(0),
-            leases: Mutex::default(),
         }
     }
 
@@ -215,15 +241,6 @@ impl Account {
     /// Counts the time that a call has taken.
     pub fn count_time(&self, took: Duration) {
         (self.request_micros).fetch_add(took.as_micros() as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn note_renewals(&self, renewed: &[i64]) {
-        let mut leases = lock(&self.leases);
-        for lease in renewed.iter().take(LEASES_KEPT) {
-            leases.retain(|known| known != lease);
-            leases.truncate(LEASES_KEPT - 1);
-            leases.push_front(*lease);
-        }
     }
 
     fn traffic(&self) -> Traffic {
@@ -305,13 +322,37 @@ mod tests {
     }
 
     #[test]
+    fn a_rare_caller_can_measure_present_rates() {
+        let at = |start, seconds| start + Duration::from_secs(seconds);
+        let start = Instant::now();
+        let accounts = Accounts::new(start);
+        let [past, greedy] = ["past", "greedy"].map(|it| accounts.open(name(it)));
+        (0..1_000).for_each(|_| past.count_request());
+        assert!(accounts.restart_old_rates(at(start, 60)));
+        greedy.count_request();
+        assert!(!accounts.restart_old_rates(at(start, 61)));
+        let busiest = accounts.busiest(at(start, 61), 2);
+        assert_eq!(addresses(&busiest), ["greedy", "past"]);
+    }
+
+    #[test]
+    fn the_clients_of_the_latest_leases_are_remembered() {
+        let (now, kept) = (Instant::now(), LEASES_KEPT as i64);
+        let accounts = Accounts::new(now);
+        accounts.note_renewals(now, &name("first"), 0..2 * kept);
+        accounts.note_renewals(now, &name("second"), [kept]);
+        let renewers = [0, kept, kept + 1].map(|it| Some(accounts.renewer(it)?.0));
+        assert_eq!(renewers, [None, Some(name("second")), Some(name("first"))]);
+    }
+
+    #[test]
     fn passing_clients_neither_fill_memory_nor_lower_the_total() {
         let accounts = Accounts::new(Instant::now());
         let connected = accounts.open(name("connected"));
         for address in 0..10 * ACCOUNTS_KEPT {
             accounts.open(name(&address.to_string())).count_request();
         }
-        assert!(lock(&accounts.0).rows.len() <= 2 * ACCOUNTS_KEPT + 1);
+        assert!(lock(&accounts.table).rows.len() <= 2 * ACCOUNTS_KEPT + 1);
         assert_eq!(accounts.total().requests, 10 * ACCOUNTS_KEPT as u64);
         assert!(Arc::ptr_eq(&connected, &accounts.open(name("connected"))));
     }
