@@ -53,6 +53,7 @@ pub struct Period {
 pub struct Summary {
     periods: Vec<Period>,
     periods_max: usize,
+    mass_deletes_max: usize,
     /// Periods have been merged up to this number of revisions.
     width: i64,
     step: Option<Step>,
@@ -103,16 +104,26 @@ struct Series {
 }
 
 impl Summary {
-    /// At most a third of the periods are mass deletes. If there are more, the largest ones are marked. Within that
-    /// limit, a revision that deletes several keys also gets a period of its own.
+    /// At most a third of the periods are mass deletes. If there are more, the newest and the largest ones are
+    /// marked. Within that limit, a revision that deletes several keys also gets a period of its own.
     pub fn new(periods_max: usize) -> Self {
         Self {
             periods: Vec::new(),
             periods_max: periods_max.max(3),
+            mass_deletes_max: periods_max.max(3) / 3,
             width: 0,
             step: None,
             series: None,
             teardown: None,
+        }
+    }
+
+    /// Allows more mass deletes, and the additional periods that they need.
+    #[must_use]
+    pub fn with_mass_deletes(self, mass_deletes_max: usize) -> Self {
+        Self {
+            mass_deletes_max,
+            ..self
         }
     }
 
@@ -241,17 +252,21 @@ impl Summary {
             return;
         }
         periods.push(period);
-        let marked = Vec::from_iter(periods.iter_mut().filter(|it| it.is_mass_delete));
-        if marked.len() > self.periods_max / 3
-            && let Some(smallest) = marked
-                .into_iter()
-                .min_by_key(|it| (!it.is_small(), it.deleted))
+        let mut marks = periods.iter().filter(|it| it.is_mass_delete).count();
+        // The user most likely looks for the newest mass delete.
+        let newest = periods.len() - 1;
+        let others = (periods.iter_mut().enumerate())
+            .filter(|(at, it)| it.is_mass_delete && (*at != newest || it.is_small()));
+        if let Some((_, smallest)) = others.min_by_key(|(_, it)| (!it.is_small(), it.deleted))
+            && (marks > self.mass_deletes_max
+                || (smallest.is_small() && marks > self.periods_max / 3))
         {
             smallest.is_mass_delete = false;
+            marks -= 1;
         }
         let widths = (1..periods.len())
             .filter_map(|at| Some((periods[at - 1].width_with(&periods[at])?, at)));
-        if periods.len() > self.periods_max
+        if periods.len() > self.periods_max.max(2 * marks + 1)
             && let Some((width, at)) = widths.min()
         {
             let later = periods.remove(at);

@@ -147,7 +147,7 @@ fn queues_locks_and_rare_deletes_are_no_mass_deletes() {
 }
 
 #[test]
-fn the_largest_mass_deletes_stay_marked() {
+fn the_largest_mass_deletes_and_the_newest_stay_marked() {
     let mut story = Story::default();
     for keys in [500].into_iter().chain(10..60) {
         story.at_once(Created, 0..keys).at_once(Deleted, 0..keys);
@@ -155,6 +155,11 @@ fn the_largest_mass_deletes_stay_marked() {
     assert_eq!(
         story.mass_deletes(),
         [(1, 500, false), (99, 58, false), (101, 59, false)]
+    );
+    story.at_once(Created, 0..10).at_once(Deleted, 0..10);
+    assert_eq!(
+        story.mass_deletes(),
+        [(1, 500, false), (101, 59, false), (103, 10, false)]
     );
 }
 
