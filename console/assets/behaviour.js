@@ -1,10 +1,12 @@
 // The page Behaviour: requests, resources and scores over time, verdicts with their evidence and their consequences, and round trips.
 
 import { chart, colour } from "./chart.js";
-import { h, note, problem, section, shown, table } from "./dom.js";
-import { clock, count, counted, day, duration, MISSING, rounded, signed, words } from "./format.js";
+import { action, choices, focusSoon, h, note, problem, section, shown, table } from "./dom.js";
+import { age, clock, count, counted, day, duration, MISSING, rounded, signed, words } from "./format.js";
+import { hasLeader, isResponding } from "./overview.js";
 import { requestPlots, resourcePlots, scorePlots } from "./plots.js";
-import { read, redraw } from "./source.js";
+import { read } from "./source.js";
+import { complete, link, navigate, setting } from "./view.js";
 
 /** @type {[string, number][]} */
 const SPANS = [
@@ -14,54 +16,23 @@ const SPANS = [
 ];
 /** A round trip stands out if it takes so many times as long as the lower quartile, and at least so long. */
 const [SLOW_RATIO, SLOW_MICROS] = [3, 5_000];
-/** An ordinary election leaves a shorter gap between two windows. */
-const OUTAGE_MS = 5_000;
 /** From this width on, the two charts stand side by side. */
 const TWO_CHARTS_PIXELS = 900;
+const BADGES = { leader: "New leader", outage: "Outage", shed: "Clients", joined: "Members", left: "Members" };
 
-/** @type {Record<string, (details: Evidence["details"], isLeader: boolean) => string>} */
-const EXPLANATIONS = {
-  slow_disk: (it) => `An fsync took ${duration(it.sync_p95_us)} on this member, much longer than on the others.`,
-  slow_acknowledgements: (it) =>
-    `The member took ${duration(it.append_p95_us)} to acknowledge log entries, much longer than the other followers. Check its disk, its network and its CPU.`,
-  slow_links: (it, isLeader) =>
-    isLeader
-      ? `The leader reached a majority much more slowly than another voter, which needed ${duration(it.fast_us)}. High round-trip times point to its network, and delayed heartbeats to its CPU. This verdict costs no points, but causes a leader transfer.`
-      : `${it.slow} of the member's ${it.links} peer connections had a high latency; a fast one took ${duration(it.fast_us)}. This verdict costs no points, but the member should not be the leader.`,
-  heartbeats_missed: (it) =>
-    `The member missed ${counted(it.missed ?? 0, "heartbeat")}, and acknowledged ${it.acknowledged}.`,
-  unreachable: (it) =>
-    it.last_heard_ms
-      ? `The leader had received no message from the member for ${duration(1000 * it.last_heard_ms)}.`
-      : "The leader had never received a message from the member.",
-  far_behind: (it) =>
-    `The member's replication lag was ${duration(1000 * (it.lag_ms ?? 0))}; the limit is ${duration(1000 * (it.limit_ms ?? 0))}.`,
-  judged_by_followers: (it) =>
-    `While the member was the leader in term ${it.led_in_term}, its followers measured it as slow in ${it.slow} of ${counted(it.windows ?? 0, "window")}.`,
-  caught_up: () => "The member lagged far behind the leader, and has caught up.",
-  campaigned: () => "The member started an election although the cluster had a leader.",
-  restarted: () => "The member's process restarted.",
-  snapshot_needed: () =>
-    "The member needed a snapshot, because the leader no longer had the log entries that it lacked.",
-  repaired: () => "The member's disk lost a part of the log, and the leader sent that part again.",
-  values_repaired: (it) => `The member fetched ${counted(it.values ?? 0, "damaged value")} from its peers.`,
-  disk_full: () => "The member's disk became full.",
-};
-
-let spanMs = 300_000;
-/** @type {number | null} `null` follows the present. */
-let endMs = null;
-/** @type {{member: string, reason: string, atMs: number} | null} */
-let chosen = null;
+/** @typedef {{spanMs: number, endMs: number | null}} Period An end of `null` follows the present. */
 
 /**
  * @param {Overview} overview
  * @returns {Content}
  */
 export function behaviourPage(overview) {
-  const reading = read("behaviour", { spanMs, endMs }, endMs === null ? Math.max(400, spanMs / 7_200) : Infinity);
-  const behaviour = reading.answer && withShedding(reading.answer);
+  const spanMs = SPANS.find(([, ms]) => ms === Number(setting("span")))?.[1] ?? 300_000;
+  const period = { spanMs, endMs: /^\d{1,15}$/.test(setting("until")) ? Number(setting("until")) : null };
+  const reading = read("behaviour", period, period.endMs === null ? Math.max(400, spanMs / 7_200) : Infinity);
+  const behaviour = reading.answer && withPresent(reading.answer, overview);
   const events = (/** @type {Behaviour} */ { events, omittedEvents, lines }) => [
+    findChosen(events, period),
     events.length > 0
       ? h("ol", { class: "events" }, events.map(eventItem))
       : note(
@@ -75,7 +46,7 @@ export function behaviourPage(overview) {
   return [
     section(
       "Requests, resources and scores",
-      controls(reading.answer),
+      controls(reading.answer, period),
       h("div", { id: "canvas" }, shown({ ...reading, answer: behaviour }, scores)),
     ),
     h(
@@ -88,12 +59,34 @@ export function behaviourPage(overview) {
 }
 
 /**
- * The ledger has no record of shedding. Each member reports its own.
+ * A link from Overview names no time, and means the newest such verdict. An older link may name one outside the range.
+ * @param {LedgerEvent[]} events
+ * @param {Period} period
+ * @returns {Content}
+ */
+function findChosen(events, { spanMs, endMs }) {
+  const [chosen, atMs] = [events.find(isChosen), Number(setting("at"))];
+  if (chosen?.kind === "verdict" && !atMs) {
+    focusSoon(".evidence:not(:has(.loading))");
+    complete({ at: chosen.untilMs });
+  }
+  if (chosen || !atMs || (endMs !== null && atMs > endMs - spanMs && atMs <= endMs)) return null;
+  const href = link({ until: Math.min(atMs + spanMs / 2, Date.now()) });
+  return note([`The selected verdict is from ${day(atMs)}, ${clock(atMs)}. `, h("a", { href }, "Show that time")]);
+}
+
+/**
+ * Adds what the ledger lacks: shedding, which each member reports itself, and an outage that has not ended.
  * @param {Behaviour} behaviour
+ * @param {Overview} overview
  * @returns {Behaviour}
  */
-function withShedding(behaviour) {
+function withPresent(behaviour, overview) {
   const events = [...behaviour.events];
+  const { silentSinceMs: atMs, toMs: untilMs } = behaviour;
+  // If no member responds, the cluster may well have a leader.
+  if (atMs !== null && !hasLeader(overview) && isResponding(overview.members))
+    events.push({ kind: "outage", member: "", name: "The cluster", index: 0, atMs, untilMs, isOngoing: true });
   for (const { member, name } of behaviour.lines) {
     for (const [atMs, untilMs, evidence] of behaviour.served.find((it) => it.member === member)?.shed ?? [])
       events.push({ kind: "shed", member, name, index: atMs, atMs, untilMs, evidence });
@@ -103,40 +96,30 @@ function withShedding(behaviour) {
 
 /**
  * @param {Behaviour | undefined} behaviour
+ * @param {Period} period
  * @returns {Tag}
  */
-function controls(behaviour) {
-  /**
-   * @param {string} text
-   * @param {Attributes} attributes
-   * @param {() => void} change
-   */
-  const button = (text, attributes, change) => {
-    const onclick = () => {
-      if (!attributes["aria-disabled"]) change();
-      redraw();
-    };
-    return h("button", { key: text, type: "button", ...attributes, onclick }, text);
-  };
+function controls(behaviour, { spanMs, endMs }) {
   const move = (/** @type {number} */ steps) => () => {
     const end = (endMs ?? behaviour?.toMs ?? Date.now()) + steps * spanMs;
-    endMs = end < Date.now() - spanMs / 2 ? end : null;
+    navigate({ until: end < Date.now() - spanMs / 2 ? end : "" });
   };
   const jump = (/** @type {Event} */ event) => {
     const ms = new Date(/** @type {HTMLInputElement} */ (event.target).value).getTime();
-    endMs = ms > 0 && ms < Date.now() ? ms : null;
-    redraw();
+    navigate({ until: ms > 0 && ms < Date.now() ? ms : "" });
   };
-  const spans = SPANS.map(([text, ms]) => button(text, { "aria-pressed": String(ms === spanMs) }, () => (spanMs = ms)));
+  const names = SPANS.map(([text]) => text);
+  const choose = (/** @type {string} */ name) => navigate({ span: SPANS[names.indexOf(name)]?.[1] ?? "" });
+  const now = { type: "button", "aria-pressed": String(endMs === null), onclick: () => navigate({ until: "" }) };
   const moves = [
-    button("Earlier", { "aria-disabled": behaviour?.hasEarlier === false && "true" }, move(-1)),
-    button("Later", { "aria-disabled": endMs === null && "true" }, move(1)),
-    button("Now", { "aria-pressed": String(endMs === null) }, () => (endMs = null)),
+    action("Earlier", behaviour?.hasEarlier !== false && move(-1)),
+    action("Later", endMs !== null && move(1)),
+    h("button", now, "Now"),
   ];
   return h(
     "div",
     { class: "controls" },
-    h("div", { class: "buttons", role: "group", "aria-label": "Length of the time range" }, spans),
+    choices("Length of the time range", names, SPANS.find(([, ms]) => ms === spanMs)?.[0] ?? "", choose),
     h("div", { class: "buttons", role: "group", "aria-label": "Position of the time range" }, moves),
     h("label", {}, "Until ", h("input", { type: "datetime-local", onchange: jump })),
   );
@@ -151,7 +134,7 @@ function scores(behaviour) {
   const range = `${day(fromMs)}, ${clock(fromMs)} to ${day(fromMs) === day(toMs) ? "" : `${day(toMs)}, `}${clock(toMs)}${isFromMongodb ? ", from MongoDB" : ""}`;
   if (behaviour.lines.length === 0) {
     const advice =
-      isFromMongodb || endMs === null
+      isFromMongodb || !setting("until")
         ? ""
         : " The members retain twelve hours of verdicts. To see older ones, pass a file with MongoDB's connection string as --mongodb-uri-file.";
     return [problem(behaviour.problem), note(`No verdicts for ${range}.${advice}`)];
@@ -163,21 +146,26 @@ function scores(behaviour) {
     title: `${clock(event.atMs)} ${event.name} ${sentence(event)}`,
     isChosen: isChosen(event),
     choose: () => {
+      if (event.kind === "verdict" && !isChosen(event)) focusSoon(".evidence:not(:has(.loading))");
       choose(event);
-      queueMicrotask(() => document.querySelector(".evidence")?.parentElement?.scrollIntoView({ block: "center" }));
     },
   });
   const keys = [
     ["led", "leader"],
     ["penalised", "penalty"],
-    ["noted", "slow, no penalty"],
+    ["noted", "no points"],
     ["rewarded", "reward"],
     ["shed", "sheds clients"],
     ["change", "joins or leaves"],
     ["handover", "new leader"],
+    ["outage", "no leader"],
   ];
+  const outage = behaviour.events.find((it) => it.kind === "outage" && it.isOngoing);
+  const { silentSinceMs } = behaviour;
+  const missing = silentSinceMs ? `the verdicts of the last ${age(toMs - silentSinceMs)}` : "the newest verdicts";
   return [
-    problem(behaviour.problem && `${behaviour.problem}, so the newest verdicts are missing`),
+    problem(behaviour.problem && `${behaviour.problem}, so ${missing} are missing`),
+    outage && problem(`${outage.name} ${sentence(outage)}`),
     h(
       "p",
       { class: "legend members" },
@@ -204,22 +192,16 @@ function scores(behaviour) {
  * @returns {boolean}
  */
 function isChosen(event) {
-  if (!chosen || event.kind !== "verdict") return false;
-  return (
-    event.member === chosen.member &&
-    event.reason === chosen.reason &&
-    event.atMs <= chosen.atMs &&
-    chosen.atMs <= event.untilMs
-  );
+  if (event.kind !== "verdict" || event.member !== setting("member") || event.reason !== setting("reason"))
+    return false;
+  const atMs = Number(setting("at"));
+  return !atMs || (event.atMs <= atMs && atMs <= event.untilMs);
 }
 
 /** @param {LedgerEvent} event */
 function choose(event) {
-  chosen =
-    event.kind === "verdict" && !isChosen(event)
-      ? { member: event.member, reason: event.reason, atMs: event.untilMs }
-      : null;
-  redraw();
+  if (event.kind !== "verdict" || isChosen(event)) navigate({ member: "", reason: "", at: "" });
+  else navigate({ member: event.member, reason: event.reason, at: event.untilMs });
 }
 
 /**
@@ -231,11 +213,12 @@ function sentence(event) {
     return `${words(event.reason)}${event.windows > 1 ? `, ${counted(event.windows, "window")}` : ""}`;
   if (event.kind === "shed")
     return `sheds clients${event.untilMs > event.atMs ? ` for ${duration(1000 * (event.untilMs - event.atMs))}` : ""}. ${event.evidence}`;
+  if (event.kind === "outage")
+    return `${event.isOngoing ? "has had" : "had"} no leader for about ${age(event.untilMs - event.atMs)}, and accepted no writes`;
   if (event.kind !== "leader") return event.kind === "joined" ? "joins the cluster" : "leaves the cluster";
-  const gap = event.gapMs >= OUTAGE_MS ? `, after about ${duration(1000 * event.gapMs)} without a leader` : "";
-  if (event.previous === event.name) return `is re-elected, in term ${event.term}${gap}`;
+  if (event.previous === event.name) return `is re-elected, in term ${event.term}`;
   const cause = event.isHandedOver && event.cause ? `, after the verdict "${words(event.cause)}"` : "";
-  return `${event.isHandedOver ? "takes over from" : "is elected to replace"} ${event.previous}, in term ${event.term}${cause}${gap}`;
+  return `${event.isHandedOver ? "takes over from" : "is elected to replace"} ${event.previous}, in term ${event.term}${cause}`;
 }
 
 /**
@@ -249,20 +232,8 @@ function eventItem(event) {
   ];
   const key = `${event.index} ${event.member} ${event.kind === "verdict" ? event.reason : event.kind}`;
   if (event.kind !== "verdict") {
-    return h(
-      "li",
-      { key },
-      h(
-        "div",
-        { class: "event" },
-        line,
-        h(
-          "span",
-          { class: "badge" },
-          event.kind === "leader" ? "New leader" : event.kind === "shed" ? "Clients" : "Members",
-        ),
-      ),
-    );
+    const badge = h("span", { class: `badge ${event.kind}` }, BADGES[event.kind]);
+    return h("li", { key }, h("div", { class: "event" }, line, badge));
   }
   const points = h("span", { class: event.points < 0 ? "points penalty" : "points" }, signed(event.points));
   const attributes = {
@@ -272,18 +243,21 @@ function eventItem(event) {
     onclick: () => choose(event),
   };
   const question = { index: event.evidenceIndex, member: event.member, reason: event.reason };
-  const details =
-    isChosen(event) && shown(read("evidence", question, Infinity), (it) => evidence(event.name, event.reason, it));
-  return h("li", { key }, h("button", attributes, line, points), details && h("div", { class: "evidence" }, details));
+  const details = isChosen(event) && shown(read("evidence", question, Infinity), (it) => evidence(event.name, it));
+  return h(
+    "li",
+    { key },
+    h("button", attributes, line, points),
+    details && h("div", { class: "evidence", tabindex: -1 }, details),
+  );
 }
 
 /**
  * @param {string} name
- * @param {string} reason
  * @param {Evidence} evidence
  * @returns {Content}
  */
-function evidence(name, reason, { atMs, points, isLeader, details, measures }) {
+function evidence(name, { atMs, points, text, measures }) {
   const rows = measures.map(({ name, isTime, isCause, own, othersMedian }) => {
     const show = isTime ? duration : count;
     const ratio = isCause && own && othersMedian ? ` (${rounded(own / othersMedian)}×)` : "";
@@ -291,7 +265,7 @@ function evidence(name, reason, { atMs, points, isLeader, details, measures }) {
     return h("tr", { class: isCause && "cause" }, h("th", { scope: "row" }, name), values);
   });
   return [
-    h("p", {}, EXPLANATIONS[reason]?.(details, isLeader) ?? JSON.stringify(details)),
+    h("p", {}, text, points === 0 && " This verdict costs no points."),
     rows.length > 0 && table("Evidence", ["Measurement", `>${name}`, ">Median of the others"], rows),
     note(
       `The leader scores all members once per window. The table shows the worst window, at ${clock(atMs)}, with ${signed(points)} points.`,

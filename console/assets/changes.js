@@ -1,78 +1,98 @@
 // The page Changes: the writes under a prefix as a chart and as a list, and the command that brings deleted keys back.
-// A member replays its history for each answer, so the page asks again only when the user acts.
+// The URL names the last revision, so that a command never changes while the user reads it, or on its way to a colleague.
 
-import { choices, h, note, problem, records, section, shown } from "./dom.js";
-import { clock, count, counted, MISSING, toHex } from "./format.js";
-import { read, redraw } from "./source.js";
+import {
+  action,
+  choices,
+  field,
+  focusSoon,
+  h,
+  note,
+  outdated,
+  problem,
+  records,
+  section,
+  shown,
+  typed,
+} from "./dom.js";
+import { age, clock, count, counted, MISSING, toHex } from "./format.js";
+import { read, redraw, remember } from "./source.js";
+import { complete, navigate, setting } from "./view.js";
 
 const SPANS = [1_000, 10_000, 100_000];
 const [LEFT, TOP, HEIGHT] = [56, 22, 110];
 const LABEL_PIXELS = 130;
 
-let prefix = "";
-let span = 10_000;
-/** @type {string[]} The revisions with which the earlier pages end, up to the current page. */
-let ends = [];
-/** It rises with each refresh, which makes the question a new one. */
+/** It rises with each answer about the newest changes, which makes the next such question a new one. */
 let round = 0;
-/** The first revision of the period whose command the user has asked for. */
-let chosen = "";
 let copied = "";
 
-addEventListener("hashchange", refreshChanges);
+addEventListener("hashchange", () => {
+  if (!location.hash.startsWith("#changes")) round += 1;
+});
 
 /** Shows the newest changes. */
 export function refreshChanges() {
-  [ends, chosen, copied] = [[], "", ""];
-  round += 1;
-  redraw();
+  if (location.hash.startsWith("#changes")) navigate({ prefix: typed("prefix"), until: "", period: "" });
 }
 
-/** @returns {Content} */
-export function changesPage() {
-  const reading = read("changes", { hex: toHex(prefix), span, until: ends.at(-1), round }, Infinity);
+/**
+ * @param {Overview} overview
+ * @returns {Content}
+ */
+export function changesPage({ storage }) {
+  const span = SPANS.find((it) => it === Number(setting("span"))) ?? 10_000;
+  const [question, until, chosen] = [{ hex: toHex(setting("prefix")), span }, setting("until"), setting("period")];
+  const reading = read("changes", until ? { ...question, until } : { ...question, round }, Infinity);
   const changes = reading.answer;
+  if (changes && !until) {
+    round += 1;
+    remember("changes", { ...question, until: changes.until }, changes);
+    complete({ until: changes.until });
+  }
   const periods = changes?.periods ?? [];
-  const period = periods.find((it) => it.firstRevision === chosen) ?? periods.find((it) => it.isMassDelete);
+  const period = periods.find((it) => (chosen ? it.firstRevision === chosen : it.isMassDelete));
+  const newer = changes && storage ? storage.revision - Number(changes.until) : 0;
+  const freshness = `This page was read ${age(reading.ageMs)} ago`;
   return [
-    section("Changes", controls(changes), h("div", { id: "canvas" }, shown(reading, summary))),
+    section(
+      "Changes",
+      controls(changes, span, newer),
+      newer > 0
+        ? outdated(`${freshness}, and lacks the cluster's ${counted(newer, "newest revision")}. Select Show latest.`)
+        : changes && note(`${freshness}.`),
+      h("div", { id: "canvas" }, shown(reading, summary)),
+      changes && chosen && !period && problem(`This range has no period that begins at revision ${chosen}`),
+    ),
     changes && period && rewind(period, changes),
     periods.length > 0 && section("Periods", list(periods, period)),
   ];
 }
 
 /**
+ * Each button applies the prefix that is in the field.
  * @param {Changes | undefined} changes
+ * @param {number} span
+ * @param {number} newer the number of revisions after these changes
  * @returns {Content}
  */
-function controls(changes) {
+function controls(changes, span, newer) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    prefix = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get("prefix"));
     refreshChanges();
   };
-  const choose = (/** @type {string} */ name) => {
-    span = SPANS.find((it) => counted(it, "revision") === name) ?? span;
-    redraw();
-  };
-  /** @type {(text: string, target: string[] | false) => Tag} */
-  const pager = (text, target) => {
-    const onclick = () => {
-      if (target) ends = target;
-      redraw();
-    };
-    return h("button", { key: text, type: "button", "aria-disabled": !target && "true", onclick }, text);
-  };
-  const field = { type: "search", name: "prefix", value: prefix, spellcheck: "false", autocomplete: "off" };
+  const show = (/** @type {import("./view.js").Settings} */ view) =>
+    navigate({ prefix: typed("prefix"), period: "", ...view });
   const spans = SPANS.map((it) => counted(it, "revision"));
+  const later = changes && newer > span ? String(BigInt(changes.until) + BigInt(span)) : "";
   return h(
     "form",
     { class: "controls", onsubmit },
-    h("input", { ...field, "aria-label": "Prefix", placeholder: "Prefix" }),
+    field("prefix", "Prefix", setting("prefix")),
     h("button", { type: "submit" }, "Show latest"),
-    choices("Range", spans, counted(span, "revision"), choose),
-    pager("Earlier", !!changes?.hasEarlier && [...ends, changes.after]),
-    pager("Later", ends.length > 0 && ends.slice(0, -1)),
+    choices("Range", spans, counted(span, "revision"), (name) => show({ span: SPANS[spans.indexOf(name)] ?? span })),
+    action("Earlier", !!changes?.hasEarlier && (() => show({ until: changes.after }))),
+    action("Later", newer > 0 && (() => show({ until: later }))),
   );
 }
 
@@ -80,11 +100,12 @@ function controls(changes) {
  * @param {Changes} changes
  * @returns {Content}
  */
-function summary({ after, until, hasEarlier, isComplete, bars, periods }) {
+function summary({ after, until, hasEarlier, isComplete, mayLackMarks, bars, periods }) {
   const key = (/** @type {string} */ kind) => h("span", {}, h("i", { class: kind.toLowerCase() }), kind);
   return [
     !isComplete &&
       problem("Reading took too long, so the newest changes are missing. Choose fewer revisions or a longer prefix"),
+    mayLackMarks && problem("Smaller mass deletes may be unmarked. Choose fewer revisions or a longer prefix"),
     periods.length > 0
       ? [chart(bars), h("p", { class: "legend" }, key("Puts"), key("Deletes"), h("span", {}, "▼ Mass delete"))]
       : isComplete && h("p", {}, "No key with this prefix has changed in this range."),
@@ -170,7 +191,11 @@ function rewind(period, { after, periods }) {
       `The command brings back the keys that existed just before revision ${firstRevision}, were deleted in this period, and are still missing, except those with a lease. It shows them and asks before it writes. `,
       period.hasLostPuts && "A key that was written and then deleted within this period does not get that value back. ",
       mayBeCut && "The deletes may have begun before this range of revisions. ",
-      period.prefix.includes("/registry/") && "For Kubernetes objects, follow docs/guides/undo.md first.",
+      period.prefix.includes("/registry/") && [
+        "For Kubernetes objects, first follow ",
+        h("a", { href: "#manual/guides/undo/" }, "the guide"),
+        ".",
+      ],
     ]),
   );
 }
@@ -184,9 +209,8 @@ function list(periods, open) {
   /** @type {(it: ChangePeriod) => [string, Content[]]} */
   const row = (it) => {
     const onclick = () => {
-      chosen = it.firstRevision;
-      redraw();
-      queueMicrotask(() => document.getElementById("command")?.focus());
+      focusSoon("#command");
+      navigate({ period: it.firstRevision });
     };
     const cells = [
       [

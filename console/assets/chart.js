@@ -81,7 +81,7 @@ export function chart({ fromMs, toMs, lines, events }, plots, width, describe) {
     const top = lanesTop + LANE_HEIGHT * at;
     const name = line.name.length > nameLength ? `…${line.name.slice(1 - nameLength)}` : line.name;
     const marks = events
-      .filter((event) => event.member === line.member && event.kind !== "leader")
+      .filter((event) => event.member === line.member && event.kind !== "leader" && event.kind !== "outage")
       // The marks are drawn from the last to the first, and no verdict may cover a change of the members.
       .sort((a, b) => Number(a.kind === "verdict") - Number(b.kind === "verdict"))
       .map((event) => {
@@ -123,6 +123,13 @@ export function chart({ fromMs, toMs, lines, events }, plots, width, describe) {
     );
   };
 
+  /** @param {LedgerEvent} event */
+  const shade = (event) => {
+    if (event.kind !== "outage") return null;
+    const width = x(Math.min(event.untilMs, toMs)) - x(event.atMs);
+    return h("rect", { class: "outage", x: x(event.atMs), y: topOf(0), width, height: lanesBottom - topOf(0) });
+  };
+
   const seconds = (toMs - fromMs) / 1000;
   const stepMs = 1000 * (TICK_SECONDS.find((step) => seconds / step <= (right - left) / 90) ?? 21600);
   const zoneMs = new Date(fromMs).getTimezoneOffset() * 60_000;
@@ -138,6 +145,7 @@ export function chart({ fromMs, toMs, lines, events }, plots, width, describe) {
       role: "img",
       "aria-label": `${plots.map((it) => it.title).join("; ")}. The list below has each event.`,
     },
+    h("g", {}, events.map(shade)),
     plots.map(plot),
     describe && h("text", { class: "title", x: left, y: lanesTop - 8 }, "Leadership and verdicts"),
     h(

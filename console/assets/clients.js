@@ -1,7 +1,7 @@
 // The page Clients: the busiest ones, watchers that lag, and locks.
 
 import { h, note, problem, records, section, shown } from "./dom.js";
-import { bytes, count, duration, expiry, MISSING, rounded } from "./format.js";
+import { age, bytes, count, duration, expiry, MISSING, rounded } from "./format.js";
 import { read } from "./source.js";
 
 const DENIED = "Only a user with the role root can see other clients.";
@@ -50,7 +50,7 @@ function busiest({ busiest, problems }) {
       rows,
     ),
     note(
-      "A client is identified by its user and IP address. The figures are totals across all members. A stream counts as one request, with all its bytes.",
+      "A client is identified by its user and IP address. The figures are totals across all members, and the rates cover the last few seconds. A stream counts as one request, with all its bytes.",
     ),
   ];
 }
@@ -85,28 +85,33 @@ function lagging({ lagging, problems }) {
  * @param {Clients} page
  * @returns {Content}
  */
-function locks({ locks, hasMoreLocks, problems }) {
+function locks({ locks, hasMoreLocks, isDenied, problems }) {
   if (locks.length === 0 && !hasMoreLocks)
     return note(problems.length > 0 ? "No lock is known." : "No lock is held among the keys that you may read.");
-  /** @type {[string, Content[]][]} */
-  const rows = locks.map((it) => [
-    it.name,
-    [
-      h(
-        "a",
-        { class: "key", href: `#data/${it.keyHex}`, title: "The key of the holder" },
-        it.name || h("em", {}, "unnamed"),
-      ),
-      it.holder ? clientName(it.holder) : h("em", {}, "unknown"),
-      h("span", { class: "key" }, it.lease.id),
-      expiry(it.lease),
-      count(it.waiting),
-    ],
-  ]);
+  const rows = locks.flatMap(({ name, claims, unlisted }) => {
+    const title = h("span", { class: "key" }, name || h("em", {}, "unnamed"));
+    /** @type {[string, Content[]][]} */
+    const rows = claims.map(({ keyHex, lease, renewal }, at) => [
+      keyHex,
+      [
+        h("a", { href: `#data/${keyHex}` }, title),
+        renewal ? clientName(renewal.client) : h("em", {}, isDenied ? "only root may see it" : "unknown"),
+        at === 0 ? h("span", { class: "badge" }, "Holder") : `Waiter ${at}`,
+        h("span", { class: "key" }, lease.id),
+        renewal ? [renewal.ageMs !== null && `${age(renewal.ageMs)} ago `, `at ${renewal.member}`] : MISSING,
+        expiry(lease),
+      ],
+    ]);
+    if (unlisted > 0) rows.push([name, [title, null, `${count(unlisted)} more waiting`, null, null, null]]);
+    return rows;
+  });
   return [
-    records("Locks and elections", ["Name", "Held by", "Lease", ">TTL", ">Waiters"], rows),
-    note(
-      `The holder is the client that renews the lease of the oldest key under the lock's name.${hasMoreLocks ? " The list may be incomplete." : ""}`,
-    ),
+    records("Locks and elections", ["Name", "Client", "Position", "Lease", "Last renewal", ">TTL"], rows),
+    note([
+      "Each row names the client that last requested or renewed the lease, even if it has disconnected. ",
+      !isDenied &&
+        "A client is unknown if the member that served it is unreachable, has restarted, or has served many thousands of other leases since. ",
+      hasMoreLocks && "The list may be incomplete.",
+    ]),
   ];
 }

@@ -1,60 +1,44 @@
-// The page Data: prefixes as a tree with their sizes, or keys by name. The address names the open key in hexadecimal digits.
+// The page Data: prefixes as a tree with their sizes, or keys by name.
 
-import { bar, choices, h, note, section, shown, table } from "./dom.js";
+import { bar, choices, field, focusSoon, h, note, section, shown, table, typed } from "./dom.js";
 import { bytes, count, toHex } from "./format.js";
-import { keyPanel } from "./key.js";
-import { keyList, showFirstPage } from "./keys.js";
-import { read, redraw } from "./source.js";
+import { keyLink, keyPanel } from "./key.js";
+import { keyList } from "./keys.js";
+import { read } from "./source.js";
+import { navigate, setting } from "./view.js";
 
 const CHILDREN_SHOWN = 15;
 const INDENT_MAX = 8;
 const FIELDS = /** @type {const} */ (["keys", "versions", "liveBytes", "totalBytes"]);
 
-/** @type {Map<string, boolean>} Whether the user has opened or closed a prefix. */
-const toggled = new Map();
-/** @type {Set<string>} The prefixes that list all children that are known. */
-const unfolded = new Set();
-let root = { hex: "", text: "" };
-let filter = "";
-let order = "By size";
 let shownKey = "";
 
 /**
  * @param {Overview} _overview
- * @param {string} hex
+ * @param {string} hex the open key
  * @returns {Content}
  */
 export function dataPage(_overview, hex) {
   if (hex !== shownKey) {
-    const next = hex ? "#key" : `table a[href="#data/${CSS.escape(shownKey)}"]`;
+    // A click on a key shows its panel. Closing the panel leads back to that key.
+    const origin = document.querySelector("table a[aria-current]");
+    if (hex) focusSoon("#key");
+    else if (origin instanceof HTMLElement) origin.focus();
     shownKey = hex;
-    queueMicrotask(() => /** @type {HTMLElement | null} */ (document.querySelector(next))?.focus());
   }
-  /** @type {(name: string, label: string, value: string) => Tag} */
-  const input = (name, label, value) =>
-    h("input", {
-      key: name,
-      type: "search",
-      name,
-      value,
-      "aria-label": label,
-      placeholder: label,
-      spellcheck: "false",
-      autocomplete: "off",
-    });
+  const [prefix, filter] = [setting("prefix"), setting("filter")];
+  const order = setting("order") === "name" ? "By name" : "By size";
   const form = h(
     "form",
     { class: "controls", onsubmit: go },
-    input("text", "Key or prefix", root.text),
-    input("filter", "Name contains", filter),
+    field("text", "Key or prefix", prefix),
+    field("filter", "Name contains", filter),
     h("button", { type: "submit", value: "prefix" }, "List keys"),
     h("button", { type: "submit", value: "key" }, "Open key"),
   );
-  const choose = (/** @type {string} */ chosen) => {
-    order = chosen;
-    redraw();
-  };
-  const keys = order === "By size" ? shown(listing(root.hex, 0), tree) : keyList(root.hex, toHex(filter), hex);
+  const choose = (/** @type {string} */ chosen) => list(chosen === "By name" ? "name" : "");
+  const keys =
+    order === "By size" ? shown(listing(toHex(prefix), 0), tree) : keyList(toHex(prefix), toHex(filter), hex);
   return h(
     "div",
     { key: "data", class: hex && "pair with-key" },
@@ -76,7 +60,7 @@ function listing(hex, depth) {
   const total = { ...own.total };
   const children = own.children.map((child) => {
     const size = (opens(child, own, depth) && listing(child.hex, depth + 1).answer?.total) || child;
-    for (const field of FIELDS) total[field] += size[field] - child[field];
+    for (const name of FIELDS) total[name] += size[name] - child[name];
     return { ...child, ...size };
   });
   return { ...reading, answer: { ...own, children, total } };
@@ -90,23 +74,24 @@ function listing(hex, depth) {
  * @returns {boolean}
  */
 function opens(child, parent, depth) {
-  return child.isPrefix && (toggled.get(child.hex) ?? (parent.count === 1 && depth < INDENT_MAX));
+  const state = setting(`tree-${child.hex}`);
+  return child.isPrefix && (state ? state !== "closed" : parent.count === 1 && depth < INDENT_MAX);
 }
 
 /** @param {Event} event */
 function go(event) {
   event.preventDefault();
-  const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-  const text = String(form.get("text"));
-  if (/** @type {SubmitEvent} */ (event).submitter?.getAttribute("value") === "key") {
-    location.hash = `data/${toHex(text)}`;
-  } else {
-    root = { hex: toHex(text), text };
-    filter = String(form.get("filter"));
-    if (filter) order = "By name";
-    showFirstPage();
-  }
-  redraw();
+  if (/** @type {SubmitEvent} */ (event).submitter?.getAttribute("value") === "key")
+    navigate({ value: "", before: "" }, `data/${toHex(typed("text"))}`);
+  else list(typed("filter") ? "name" : setting("order"));
+}
+
+/**
+ * Shows the first page for the texts that are in the fields.
+ * @param {string} order
+ */
+function list(order) {
+  navigate({ prefix: typed("text"), filter: typed("filter"), order, after: "" });
 }
 
 /**
@@ -114,14 +99,13 @@ function go(event) {
  * @returns {Content}
  */
 function tree(top) {
+  const prefix = setting("prefix");
   if (top.count === 0)
-    return note(
-      root.text ? "No key that you may read has this prefix." : "There are no keys, or none that you may read.",
-    );
+    return note(prefix ? "No key that you may read has this prefix." : "There are no keys, or none that you may read.");
   const all = h(
     "tr",
     { key: "all", class: "total" },
-    h("th", { scope: "row" }, root.text ? h("span", { class: "key" }, root.text) : "All keys"),
+    h("th", { scope: "row" }, prefix ? h("span", { class: "key" }, prefix) : "All keys"),
     sizes(top.total, top.total),
   );
   return [
@@ -131,11 +115,11 @@ function tree(top) {
       table(
         "Keys by prefix",
         ["Prefix or key", ">Keys", ">Size", ">Versions", ">With history", "Share"],
-        [all, rows(root.hex, top, top.total, 0)],
+        [all, rows(toHex(prefix), top, top.total, 0)],
       ),
     ),
     note(
-      `Size counts the current keys and values. The quota also counts their history, which is the pale part of each bar. The list contains only keys that you may read.${filter && " The filter applies only to the list by name."}`,
+      `Size counts the current keys and values. The quota also counts their history, which is the pale part of each bar. The list contains only keys that you may read.${setting("filter") && " The filter applies only to the list by name."}`,
     ),
   ];
 }
@@ -149,14 +133,11 @@ function tree(top) {
  */
 function rows(hex, own, total, depth) {
   const indent = `depth-${Math.min(depth, INDENT_MAX)}`;
-  const listed = unfolded.has(hex) ? own.children : own.children.slice(0, CHILDREN_SHOWN);
+  const listed = setting(`tree-${hex}`) === "all" ? own.children : own.children.slice(0, CHILDREN_SHOWN);
   /** @param {Child} child */
   const row = (child) => {
     const isOpen = opens(child, own, depth);
-    const toggle = () => {
-      toggled.set(child.hex, !isOpen);
-      redraw();
-    };
+    const toggle = () => navigate({ [`tree-${child.hex}`]: isOpen ? "closed" : "open" });
     const name = child.isPrefix
       ? h(
           "button",
@@ -165,7 +146,7 @@ function rows(hex, own, total, depth) {
         )
       : h(
           "a",
-          { class: "key leaf", href: `#data/${child.hex}`, "aria-current": child.hex === shownKey && "true" },
+          { class: "key leaf", href: keyLink(child.hex), "aria-current": child.hex === shownKey && "true" },
           child.name || h("em", {}, "the prefix itself"),
         );
     const line = h(
@@ -177,7 +158,7 @@ function rows(hex, own, total, depth) {
     if (!isOpen) return line;
     const below = listing(child.hex, depth + 1);
     const message =
-      (below.problem || !below.answer) &&
+      (below.problem || below.isOld || !below.answer) &&
       h(
         "tr",
         { key: `wait ${child.hex}` },
@@ -191,13 +172,10 @@ function rows(hex, own, total, depth) {
   };
   if (listed.length === own.count) return listed.map(row);
   const rest = { ...own.total };
-  for (const field of FIELDS) {
-    for (const child of listed) rest[field] -= child[field];
+  for (const name of FIELDS) {
+    for (const child of listed) rest[name] -= child[name];
   }
-  const unfold = () => {
-    unfolded.add(hex);
-    redraw();
-  };
+  const unfold = () => navigate({ [`tree-${hex}`]: "all" });
   const text = `${count(own.count - listed.length)} more`;
   const more =
     listed.length < own.children.length

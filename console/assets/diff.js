@@ -1,41 +1,51 @@
 // Finds the difference between two texts.
 
-/** Beyond so many pairs of lines or words, the changed part counts as replaced in whole. */
-const COMPARISONS_MAX = 4_000_000;
+/** The work for one diff. It suffices for about 4,000 inserted and deleted lines, however long the texts are. */
+const STEPS_MAX = 10_000_000;
 
 /** @typedef {["same" | "del" | "ins", string]} Piece */
+/** @typedef {[number, number, number]} Run Its start in each of two lists, and its length. */
 
 /**
  * Compares the lines first, and then the words of the lines that were replaced.
  * @param {string} before
  * @param {string} after
- * @returns {Piece[]}
+ * @returns {{pieces: Piece[], isExact: boolean}} once the steps are used up, a changed part counts as replaced in whole
  */
 export function diff(before, after) {
-  const lines = compare(before.split(/(?<=\n)/), after.split(/(?<=\n)/));
+  const budget = { steps: STEPS_MAX };
+  const lines = compare(before.split(/(?<=\n)/), after.split(/(?<=\n)/), budget);
   const pieces = lines.flatMap((piece, at) => {
     const [previous, next] = [lines[at - 1], lines[at + 1]];
-    if (piece[0] === "del" && next?.[0] === "ins") return compare(split(piece[1]), split(next[1]));
+    if (piece[0] === "del" && next?.[0] === "ins") return compare(split(piece[1]), split(next[1]), budget);
     return piece[0] === "ins" && previous?.[0] === "del" ? [] : [piece];
   });
-  return joined(pieces);
+  return { pieces: joined(pieces), isExact: budget.steps > 0 };
 }
 
 /**
  * @param {string[]} a
  * @param {string[]} b
+ * @param {{steps: number}} budget
  * @returns {Piece[]}
  */
-function compare(a, b) {
+function compare(a, b, budget) {
   let [start, end] = [0, 0];
   const shorter = Math.min(a.length, b.length);
   while (start < shorter && a[start] === b[start]) start++;
   while (start + end < shorter && a[a.length - 1 - end] === b[b.length - 1 - end]) end++;
-  return joined([
-    ["same", a.slice(0, start).join("")],
-    ...align(a.slice(start, a.length - end), b.slice(start, b.length - end)),
-    ["same", a.slice(a.length - end).join("")],
-  ]);
+  const [left, right] = [a.slice(start, a.length - end), b.slice(start, b.length - end)];
+  /** @type {Piece[]} */
+  const pieces = [["same", a.slice(0, start).join("")]];
+  let [i, j] = [0, 0];
+  /** @type {Run} */
+  const last = [left.length, right.length, 0];
+  for (const [x, y, length] of [...commonRuns(left, right, budget), last]) {
+    pieces.push(["del", left.slice(i, x).join("")], ["ins", right.slice(j, y).join("")]);
+    pieces.push(["same", left.slice(x, x + length).join("")]);
+    [i, j] = [x + length, y + length];
+  }
+  return joined([...pieces, ["same", a.slice(a.length - end).join("")]]);
 }
 
 /**
@@ -62,39 +72,40 @@ function split(text) {
 }
 
 /**
- * Keeps the longest sequence of lines or words that both have.
+ * Finds a longest common subsequence with the algorithm of Myers, whose work grows with the number of edits.
  * @param {string[]} a
  * @param {string[]} b
- * @returns {Piece[]}
+ * @param {{steps: number}} budget
+ * @returns {Run[]} none if the steps are used up
  */
-function align(a, b) {
-  const columns = b.length + 1;
-  if ((a.length + 1) * columns > COMPARISONS_MAX || a.length === 0 || b.length === 0) {
-    return [
-      ["del", a.join("")],
-      ["ins", b.join("")],
-    ];
-  }
-  const lengths = new Uint16Array((a.length + 1) * columns);
-  /** @type {(i: number, j: number) => number} */
-  const common = (i, j) => lengths[i * columns + j] ?? 0;
-  for (let i = a.length - 1; i >= 0; i--) {
-    for (let j = b.length - 1; j >= 0; j--) {
-      lengths[i * columns + j] =
-        a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
+function commonRuns(a, b, budget) {
+  /** @type {Int32Array[]} `reach[edits][inserts]` is the furthest position in `a` after so many edits and inserts. */
+  const reach = [];
+  /** @type {(edits: number, inserts: number) => [number, number]} The positions after the last edit, before its run. */
+  const afterEdit = (edits, inserts) => {
+    const byDelete = (reach[edits - 1]?.[inserts] ?? -1) + 1;
+    const x = Math.max(byDelete, reach[edits - 1]?.[inserts - 1] ?? 0);
+    return [x, x + 2 * inserts - edits];
+  };
+  for (let edits = 0; budget.steps > 0 && a.length > 0 && b.length > 0; edits++) {
+    const row = new Int32Array(edits + 1);
+    reach.push(row);
+    for (let inserts = 0; inserts <= edits; inserts++) {
+      const [x, y] = afterEdit(edits, inserts);
+      let length = 0;
+      while (x + length < a.length && a[x + length] === b[y + length]) length++;
+      row[inserts] = x + length;
+      budget.steps -= 1 + length;
+      if (x + length < a.length || y + length < b.length) continue;
+      /** @type {Run[]} */
+      const runs = [];
+      for (; edits >= 0; edits--) {
+        const [x, y] = afterEdit(edits, inserts);
+        runs.push([x, y, (reach[edits]?.[inserts] ?? 0) - x]);
+        if (reach[edits - 1]?.[inserts - 1] === x) inserts--;
+      }
+      return runs.filter((run) => run[2] > 0).reverse();
     }
   }
-  /** @type {Piece[]} */
-  const pieces = [];
-  for (let [i, j] = [0, 0]; i < a.length || j < b.length; ) {
-    if (a[i] === b[j]) {
-      pieces.push(["same", a[i++] ?? ""]);
-      j++;
-    } else if (j === b.length || (i < a.length && common(i + 1, j) >= common(i, j + 1))) {
-      pieces.push(["del", a[i++] ?? ""]);
-    } else {
-      pieces.push(["ins", b[j++] ?? ""]);
-    }
-  }
-  return pieces;
+  return [];
 }

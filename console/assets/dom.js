@@ -1,10 +1,14 @@
 // Describes elements, and brings the document in line with such a description. Strings become only text nodes and
 // attributes, so nothing from a cluster can be markup. Elements stay where they can, and with them focus and selection.
 
+import { age } from "./format.js";
+
 const SVG = "http://www.w3.org/2000/svg";
 
 /** @type {WeakMap<Node, Tag>} */
 const described = new WeakMap();
+/** The selector of the element that gets the focus once it exists. */
+let awaited = "";
 
 /**
  * The attribute `key` identifies an element among its siblings. Attributes that begin with `on` take functions.
@@ -27,10 +31,34 @@ function flatten(content) {
 }
 
 /**
+ * Moves the focus and the visible part of the page to an element, as soon as it is drawn.
+ * @param {string} selector
+ */
+export function focusSoon(selector) {
+  awaited = selector;
+}
+
+/**
+ * An element loses the focus if it changes its place. If it is removed, the part of the page around it takes the focus.
+ * @param {Element} root
+ * @param {Content} content
+ */
+export function render(root, content) {
+  const heirs = [];
+  for (let it = document.activeElement; it; it = it.parentElement?.closest("[tabindex]") ?? null) heirs.push(it);
+  patch(root, content);
+  const wanted = awaited ? root.querySelector(awaited) : null;
+  const target = wanted ?? heirs.find((it) => it.isConnected);
+  if (target instanceof HTMLElement && target !== document.activeElement) target.focus({ preventScroll: true });
+  wanted?.scrollIntoView({ block: "nearest" });
+  if (wanted) awaited = "";
+}
+
+/**
  * @param {Element} parent
  * @param {Content} content
  */
-export function patch(parent, content) {
+function patch(parent, content) {
   /** @param {Tag | string | undefined} tag */
   const identity = (tag) =>
     typeof tag === "object" ? `${tag.name} ${tag.attributes.key ?? tag.attributes.class}` : "";
@@ -44,14 +72,11 @@ export function patch(parent, content) {
   }
   const nodes = flatten(content).map((child) => update(parent, unused.get(identity(child))?.shift(), child));
   for (const node of [...unused.values()].flat()) node.remove();
-  const focused = document.activeElement;
   let next = parent.firstChild;
   for (const node of nodes) {
     if (node === next) next = next.nextSibling;
     else parent.insertBefore(node, next);
   }
-  // An element that changes its place loses the focus.
-  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
 /**
@@ -71,7 +96,8 @@ function update(parent, known, child) {
   for (const name of Object.keys({ ...before, ...child.attributes })) {
     const value = child.attributes[name];
     if (name === "key" || value === before[name]) continue;
-    if (name.startsWith("on")) Reflect.set(element, name, value ?? null);
+    if (name.startsWith("on")) Reflect.set(element, name, value || null);
+    else if (name === "value" && element instanceof HTMLInputElement) element.value = String(value ?? "");
     else if (value === undefined || value === false) element.removeAttribute(name);
     else element.setAttribute(name, value === true ? "" : String(value));
   }
@@ -132,7 +158,35 @@ export function records(label, headings, rows) {
  * @returns {Tag}
  */
 export function section(title, ...content) {
-  return h("section", { key: title }, h("h2", {}, title), content);
+  return h("section", { key: title, tabindex: -1 }, h("h2", {}, title), content);
+}
+
+/**
+ * @param {string} text
+ * @param {(() => void) | false} onclick `false` disables the button, which then keeps the focus
+ * @returns {Tag}
+ */
+export function action(text, onclick) {
+  return h("button", { key: text, type: "button", "aria-disabled": !onclick && "true", onclick }, text);
+}
+
+/**
+ * @param {string} name
+ * @param {string} label
+ * @param {string} value
+ * @returns {Tag} a field for a key or a part of one
+ */
+export function field(name, label, value) {
+  const plain = { type: "search", spellcheck: "false", autocomplete: "off" };
+  return h("input", { ...plain, key: name, name, value, "aria-label": label, placeholder: label });
+}
+
+/**
+ * @param {string} name
+ * @returns {string} the text that is in this field now
+ */
+export function typed(name) {
+  return /** @type {HTMLInputElement} */ (document.querySelector(`input[name=${name}]`)).value;
 }
 
 /**
@@ -186,7 +240,17 @@ export function problem(text) {
  */
 export function shown(reading, show) {
   if (reading.answer === undefined) return problem(reading.problem) || h("p", { class: "note loading" }, "Loading…");
-  return [problem(reading.problem && `${reading.problem}. The data below may be out of date`), show(reading.answer)];
+  const old = `The data below is ${age(reading.ageMs)} old`;
+  const warning = reading.problem ? problem(`${reading.problem}. ${old}`) : reading.isOld && outdated(`${old}.`);
+  return [warning, show(reading.answer)];
+}
+
+/**
+ * @param {Content} text which says why something may not be current
+ * @returns {Tag}
+ */
+export function outdated(text) {
+  return h("p", { class: "outdated" }, text);
 }
 
 /**

@@ -57,6 +57,14 @@ export function duration(micros) {
 }
 
 /**
+ * @param {number} ms
+ * @returns {string} in whole seconds or more
+ */
+export function age(ms = 0) {
+  return duration(1e6 * Math.max(1, Math.round(ms / 1e3)));
+}
+
+/**
  * @param {number} unixMs
  * @param {boolean} hasSeconds
  * @returns {string} in the browser's time zone

@@ -1,28 +1,27 @@
-// One key on the page Data: its versions and its lease. A value is fetched only after a click.
+// One key on the page Data: its versions and its lease. A value is fetched only on request.
 
-import { h, note, section, shown, table } from "./dom.js";
+import { action, focusSoon, h, note, section, shown, table } from "./dom.js";
 import { bytes, count, counted, expiry } from "./format.js";
-import { read, redraw } from "./source.js";
+import { read } from "./source.js";
 import { valuePanel } from "./value.js";
+import { link, navigate, setting } from "./view.js";
 
 const VERSIONS_SHOWN = 10;
 
-/** @type {import("./value.js").Opened | null} */
-let opened = null;
-let listsAllOf = "";
-
-// A value that was revealed is hidden again when the user returns to its key.
-addEventListener("hashchange", () => {
-  opened = null;
-});
+/**
+ * @param {string} hex empty for no key
+ * @returns {string} a link that opens this key beside the present list
+ */
+export function keyLink(hex) {
+  return link({ value: "", before: "", versions: "" }, hex ? `data/${hex}` : "data");
+}
 
 /**
  * @param {string} hex
  * @returns {Content}
  */
 export function keyPanel(hex) {
-  if (opened?.hex !== hex) opened = null;
-  const close = h("a", { class: "close", href: "#data" }, "Close");
+  const close = h("a", { class: "close", href: keyLink("") }, "Close");
   return h(
     "div",
     { id: "key", key: hex, tabindex: -1 },
@@ -42,15 +41,16 @@ export function keyPanel(hex) {
 function history(hex, { name, versions, count: all, createRevision, lease }) {
   const title = h("p", { class: "key" }, name);
   if (all === 0) return [title, note("This key does not exist, and the history has no version of it.")];
-  const listed = listsAllOf === hex ? versions : versions.slice(0, VERSIONS_SHOWN);
+  const listed = setting("versions") === "all" ? versions : versions.slice(0, VERSIONS_SHOWN);
   const rows = listed.map((version, at) => {
     const before = versions[at + 1];
     /** @type {(text: string, before?: Version) => Tag} */
     const button = (text, before) => {
-      const isOpen = opened?.version.revision === version.revision && opened.before?.revision === before?.revision;
+      const view = { value: version.revision, before: before?.revision ?? "" };
+      const isOpen = setting("value") === view.value && setting("before") === view.before;
       const onclick = () => {
-        opened = isOpen ? null : { hex, version, before };
-        redraw();
+        if (!isOpen) focusSoon(".opened:not(:has(.loading))");
+        navigate(isOpen ? { value: "", before: "" } : view);
       };
       return h(
         "button",
@@ -76,19 +76,15 @@ function history(hex, { name, versions, count: all, createRevision, lease }) {
       h("td", { class: "actions" }, actions),
     );
   });
-  const listAll = () => {
-    listsAllOf = hex;
-    redraw();
-  };
   return [
     title,
     note([
       createRevision === "0" ? "Deleted. " : `Created at revision ${createRevision}. `,
       lease ? `Lease ${lease.id}: ${expiry(lease)}.` : createRevision !== "0" && "No lease.",
     ]),
-    opened && h("div", { class: "opened" }, valuePanel(opened)),
+    setting("value") && h("div", { class: "opened", tabindex: -1 }, valuePanel(hex, versions)),
     table("Versions", ["Revision", ">Size", ">Show"], rows),
     all > listed.length && note(`Showing the newest ${count(listed.length)} of ${counted(all, "version")}.`),
-    versions.length > listed.length && h("button", { type: "button", onclick: listAll }, "More versions"),
+    versions.length > listed.length && action("More versions", () => navigate({ versions: "all" })),
   ];
 }

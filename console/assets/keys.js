@@ -1,15 +1,10 @@
 // The keys below a prefix in the order of their names, one page at a time.
 
-import { h, note, shown, table } from "./dom.js";
+import { action, h, note, shown, table } from "./dom.js";
 import { bytes, count } from "./format.js";
-import { read, redraw } from "./source.js";
-
-/** @type {string[]} The keys after which the second page and the later ones begin, up to the current page. */
-let starts = [];
-
-export function showFirstPage() {
-  starts = [];
-}
+import { keyLink } from "./key.js";
+import { read } from "./source.js";
+import { navigate, setting } from "./view.js";
 
 /**
  * Each argument is in hexadecimal digits.
@@ -19,25 +14,17 @@ export function showFirstPage() {
  * @returns {Content}
  */
 export function keyList(prefix, contains, openKey) {
+  // The keys after which the second page and the later ones begin, up to the current page.
+  const starts = setting("after").split(".").filter(Boolean);
   const reading = read("keys", { prefix, contains, after: starts.at(-1) ?? "" }, 5_000);
   const next = reading.answer?.next;
-  /**
-   * @param {string} text
-   * @param {string[] | false} target the value of `starts` after a click
-   */
-  const button = (text, target) => {
-    const onclick = () => {
-      if (target) starts = target;
-      redraw();
-    };
-    return h("button", { key: text, type: "button", "aria-disabled": !target && "true", onclick }, text);
-  };
+  const turn = (/** @type {string[]} */ target) => () => navigate({ after: target.join(".") });
   return [
     h(
       "div",
       { class: "controls pager" },
-      button("Previous", starts.length > 0 && starts.slice(0, -1)),
-      button("Next", !!next && [...starts, next[0]]),
+      action("Previous", starts.length > 0 && turn(starts.slice(0, -1))),
+      action("Next", !!next && turn([...starts, next[0]])),
       h("span", { class: "note" }, `Page ${count(starts.length + 1)}`),
     ),
     shown(reading, (page) => rows(page, openKey)),
@@ -52,12 +39,12 @@ export function keyList(prefix, contains, openKey) {
 function rows({ keys, next }, openKey) {
   if (keys.length === 0 && next)
     return note(["No match up to the key ", h("span", { class: "key" }, next[1]), ". Select Next to search further."]);
-  if (keys.length === 0) return note(`No ${starts.length > 0 ? "further " : ""}key that you may read matches.`);
+  if (keys.length === 0) return note(`No ${setting("after") ? "further " : ""}key that you may read matches.`);
   const body = keys.map(({ hex, name, liveBytes, versions }) =>
     h(
       "tr",
       { key: hex },
-      h("td", {}, h("a", { class: "key", href: `#data/${hex}`, "aria-current": hex === openKey && "true" }, name)),
+      h("td", {}, h("a", { class: "key", href: keyLink(hex), "aria-current": hex === openKey && "true" }, name)),
       [bytes(liveBytes), count(versions)].map((text) => h("td", { class: "number" }, text)),
     ),
   );

@@ -14,7 +14,7 @@ addEventListener("hashchange", () => {
  */
 export function manualPage(prefix) {
   return (_overview, detail) => {
-    const path = prefix + detail;
+    const path = prefix + detail || "README/";
     const slash = path.lastIndexOf("/");
     const [page, anchor] = [path.slice(0, slash), path.slice(slash + 1)];
     const reading = read("manual", { page, anchor }, Infinity);

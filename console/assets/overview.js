@@ -45,16 +45,16 @@ export function overviewPage({ writes, findings, members, storage, quotas, backu
       h("h2", {}, status(writes)),
       h("p", {}, withCommands(writes.text), runbookLink(writes)),
     ),
-    section(
-      "Findings",
-      findings.length > 0
-        ? h(
+    findings.length > 0
+      ? section(
+          "Findings",
+          h(
             "ul",
             { class: "findings" },
             findings.map((it) => h("li", {}, finding(it))),
-          )
-        : note("No problems were found."),
-    ),
+          ),
+        )
+      : writes.level === "good" && section("Findings", note("No problems were found.")),
     section(
       "Members",
       members.length > 0
@@ -80,11 +80,27 @@ export function overviewPage({ writes, findings, members, storage, quotas, backu
     h(
       "div",
       { class: "pair" },
-      section("Database size", storage ? size(storage) : note("Unknown.")),
+      section("Database size", storage && isResponding(members) ? size(storage) : note("Unknown.")),
       section("Backup", finding(backup ?? unknown)),
     ),
     quotaSection(quotas),
   ];
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {boolean} true if a majority has just confirmed a leader
+ */
+export function hasLeader({ members }) {
+  return members.some((member) => member.role === "Leader");
+}
+
+/**
+ * @param {MemberRow[]} members
+ * @returns {boolean} true if any of them responds
+ */
+export function isResponding(members) {
+  return members.some((member) => member.version !== null);
 }
 
 /**
@@ -142,7 +158,7 @@ function memberCells(member) {
     verdict
       ? h(
           "a",
-          { href: "#behaviour", class: verdict[0] < 0 ? "penalty" : "quiet" },
+          { href: `#behaviour?member=${member.id}&reason=${verdict[1]}`, class: verdict[0] < 0 ? "penalty" : "quiet" },
           `${signed(verdict[0])} ${words(verdict[1])}`,
         )
       : MISSING,

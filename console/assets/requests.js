@@ -23,7 +23,7 @@ export function requestsPage() {
 function slowest({ slowest, thresholdsMicros }) {
   if (thresholdsMicros.length === 0) return note("Unknown.");
   const scope = [
-    `The members record the slowest requests of the last hour that took longer than ${thresholdsMicros.map(duration).join(" or ")} (`,
+    `The list has the 50 slowest requests of the last hour that took longer than ${thresholdsMicros.map(duration).join(" or ")} (`,
     h("code", {}, "--warning-unary-request-duration"),
     ").",
   ];

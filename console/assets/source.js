@@ -5,8 +5,10 @@ const TIMEOUT_MS = 120_000;
 /** Work for the members takes at most this share of the time, however large a prefix is. */
 const BUSY_SHARE_MAX = 0.05;
 const UNUSED_MS = 60_000;
+/** An answer is old if its successor is so late. */
+const LATE_MS = 3_000;
 
-/** @type {Map<string, {reading: Reading<any>, dueAt: number, usedAt: number}>} */
+/** @type {Map<string, {reading: Reading<any>, dueAt: number, usedAt: number, answeredAt: number}>} */
 const known = new Map();
 let draw = () => {};
 let isPending = false;
@@ -32,7 +34,7 @@ export function redraw() {
   });
 }
 
-/** @returns {boolean} false if the server doesn't answer */
+/** @returns {boolean} false if the server has stopped */
 export function isServed() {
   return isConnected;
 }
@@ -46,7 +48,7 @@ export function isServed() {
  */
 export function read(ask, parameters, periodMs) {
   const question = JSON.stringify({ ask, ...parameters });
-  const entry = known.get(question) ?? { reading: {}, dueAt: 0, usedAt: 0 };
+  const entry = known.get(question) ?? { reading: {}, dueAt: 0, usedAt: 0, answeredAt: 0 };
   const began = performance.now();
   known.set(question, entry);
   entry.usedAt = began;
@@ -56,10 +58,25 @@ export function read(ask, parameters, periodMs) {
       const rest = ask === "usage" || ask === "keys" ? (performance.now() - began) / BUSY_SHARE_MAX : 0;
       entry.dueAt = performance.now() + (reading.problem ? 2_000 : Math.max(periodMs, rest));
       entry.reading = { answer: entry.reading.answer, ...reading };
+      // Unlike `performance.now()`, the time of day also passes while the computer sleeps.
+      if (!reading.problem) entry.answeredAt = Date.now();
       redraw();
     });
   }
-  return entry.reading;
+  const ageMs = entry.answeredAt && Math.max(0, Date.now() - entry.answeredAt);
+  return { ...entry.reading, ageMs, isOld: ageMs > periodMs + LATE_MS };
+}
+
+/**
+ * Stores an answer that never changes under another question, which then needs no request.
+ * @template {keyof Answers} K
+ * @param {K} ask
+ * @param {Record<string, unknown>} parameters
+ * @param {Answers[K]} answer
+ */
+export function remember(ask, parameters, answer) {
+  const entry = { reading: { answer }, dueAt: Infinity, usedAt: performance.now(), answeredAt: Date.now() };
+  known.set(JSON.stringify({ ask, ...parameters }), entry);
 }
 
 /**
@@ -71,8 +88,9 @@ export async function send(question) {
     const response = await fetch("api", { method: "POST", body: question, signal: AbortSignal.timeout(TIMEOUT_MS) });
     isConnected = response.status !== 403;
     return response.ok ? await response.json() : { problem: (await response.text()).trim() };
-  } catch {
-    isConnected = false;
-    return { problem: "The console is unreachable" };
+  } catch (error) {
+    const isLate = error instanceof DOMException && error.name === "TimeoutError";
+    isConnected = isLate;
+    return { problem: isLate ? "The console has not responded in time" : "The console is unreachable" };
   }
 }

@@ -100,7 +100,8 @@ interface Streak {
 
 type LedgerEvent = { member: string; name: string; atMs: number; index: number } & (
   | Streak
-  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean; cause: string | null; gapMs: number }
+  | { kind: "leader"; previous: string; term: number; isHandedOver: boolean; cause: string | null }
+  | { kind: "outage"; untilMs: number; isOngoing?: boolean }
   | { kind: "shed"; untilMs: number; evidence: string }
   | { kind: "joined" | "left" }
 );
@@ -114,14 +115,14 @@ interface Behaviour {
   omittedEvents: number;
   hasEarlier: boolean;
   isFromMongodb: boolean;
+  silentSinceMs: number | null;
   problem: string | null;
 }
 
 interface Evidence {
   atMs: number;
   points: number;
-  isLeader: boolean;
-  details: Record<string, number | null>;
+  text: string;
   measures: { name: string; isTime: boolean; isCause: boolean; own: number | null; othersMedian: number | null }[];
 }
 
@@ -197,6 +198,7 @@ interface Changes {
   until: string;
   hasEarlier: boolean;
   isComplete: boolean;
+  mayLackMarks: boolean;
   bars: ChangeBar[];
   periods: ChangePeriod[];
 }
@@ -204,6 +206,12 @@ interface Changes {
 interface ClientName {
   user: string;
   address: string;
+}
+
+interface Claim {
+  keyHex: string;
+  lease: Lease;
+  renewal: { client: ClientName; member: string; ageMs: number | null } | null;
 }
 
 interface Clients {
@@ -217,7 +225,7 @@ interface Clients {
   }[];
   lagging: { client: ClientName; member: string; watchers: number; revisionsBehind: number; keys: string }[];
   isDenied: boolean;
-  locks: { name: string; keyHex: string; holder: ClientName | null; lease: Lease; waiting: number }[];
+  locks: { name: string; claims: Claim[]; unlisted: number }[];
   hasMoreLocks: boolean;
   problems: string[];
 }
@@ -263,6 +271,9 @@ interface Answers {
 interface Reading<T> {
   answer?: T;
   problem?: string;
+  ageMs?: number;
+  /** A newer answer should have come by now. */
+  isOld?: boolean;
 }
 
 type Attributes = Record<string, string | number | boolean | undefined | ((event: Event) => void)>;

@@ -21,6 +21,7 @@ const REVISIONS_MAX: i64 = 100_000;
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 const PERIODS_MAX: usize = 15;
+const MASS_DELETES_MAX: usize = 50;
 const BARS_MAX: i64 = 60;
 
 /// Revisions are text, because JavaScript rounds large numbers.
@@ -34,6 +35,8 @@ pub(crate) struct Changes {
     has_earlier: bool,
     /// False if the replay has run out of time, so that the newest changes are missing.
     is_complete: bool,
+    /// There may be more mass deletes than the periods mark.
+    may_lack_marks: bool,
     bars: Vec<Bar>,
     /// The newest first.
     periods: Vec<PeriodRow>,
@@ -91,7 +94,7 @@ pub(crate) async fn changes(
             .max(readable.oldest);
         let after = (until - span.clamp(1, REVISIONS_MAX)).max(readable.oldest);
         let mut chart = Chart::new(after + 1..=until, &times);
-        let mut summary = Summary::new(PERIODS_MAX);
+        let mut summary = Summary::new(PERIODS_MAX).with_mass_deletes(MASS_DELETES_MAX);
         let add = |mut change: Change| {
             change.unix_ms = times.time_of(change.revision);
             chart.add(&change);
@@ -104,7 +107,8 @@ pub(crate) async fn changes(
         .await;
         let is_complete = replayed.ok().transpose()?.is_some();
         let (periods, sightings) = (summary.finish(), members.sightings());
-        for period in periods.iter().filter(|it| it.is_mass_delete) {
+        let marked = periods.iter().filter(|it| it.is_mass_delete);
+        for period in marked.clone() {
             chart.bar(period.first_revision).begins_mass_delete = true;
         }
         let rows = periods.iter().rev().map(|it| row(it, prefix, &sightings));
@@ -113,6 +117,7 @@ pub(crate) async fn changes(
             until: until.to_string(),
             has_earlier: after > readable.oldest,
             is_complete,
+            may_lack_marks: marked.count() == MASS_DELETES_MAX,
             bars: chart.bars,
             periods: rows.collect(),
         })

@@ -1,7 +1,8 @@
 //! Puts the measurements behind a verdict beside those of the other members.
 
 use anyhow::Result;
-use mongodb::bson::Document;
+use raftery_behaviour::{MemberId, Reason};
+use raftery_diagnosis::{describe_reason, format_duration};
 use raftery_export::{Interval, Reward};
 use raftery_ledger::RowJson;
 use serde::Serialize;
@@ -18,9 +19,8 @@ pub(crate) struct Batch {
 pub(crate) struct Evidence {
     at_ms: u64,
     points: i32,
-    is_leader: bool,
-    /// The figures that decided it.
-    details: Document,
+    /// The figures that decided it, as sentences.
+    pub(crate) text: String,
     measures: Vec<Measure>,
 }
 
@@ -90,11 +90,27 @@ impl Batch {
     }
 
     /// Returns `None` if the batch has no such verdict.
-    pub(crate) fn evidence(self, member: u64, reason: &str) -> Option<Evidence> {
-        let mut rewards = self.rewards.into_iter();
-        let (_, reward) = rewards.find(|(of, reward)| *of == member && reward.reason == reason)?;
+    pub(crate) fn evidence(
+        self,
+        member: u64,
+        reason: &str,
+        name: impl Fn(MemberId) -> String,
+    ) -> Option<Evidence> {
+        // A member gets one verdict for each of its broken links.
+        let rewards = (self.rewards.iter()).filter(|(of, it)| *of == member && it.reason == reason);
+        let points = rewards.clone().map(|(_, it)| it.points).min()?;
         let is_leader = (self.intervals.iter()).any(|(of, it)| *of == member && it.is_leader);
         let is_misplaced = is_leader && reason == "slow_links";
+        let sentences = rewards.map(|(_, reward)| match reward.decode_reason() {
+            Ok(Reason::SlowLinks { fast_micros, .. }) if is_leader => format!(
+                "The leader reached a majority much more slowly than another voter, which needed {}. High round-trip \
+                 times point to its network, and delayed heartbeats to its CPU.",
+                format_duration(fast_micros)
+            ),
+            Ok(reason) => format!("{}.", describe_reason(&reason, &name)),
+            // A later release may have written it.
+            Err(_) => reward.details.to_string(),
+        });
         let of_leader = OF_LEADER
             .iter()
             .filter(|_| is_misplaced)
@@ -127,10 +143,9 @@ impl Batch {
         });
         Some(Evidence {
             at_ms: self.at_ms,
-            points: reward.points,
-            is_leader,
+            points,
+            text: Vec::from_iter(sentences).join(" "),
             measures: of_leader.chain(measures).collect(),
-            details: reward.details,
         })
     }
 }
@@ -146,7 +161,7 @@ fn median(mut values: Vec<i64>) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use raftery_behaviour::{MemberId, Observation, Reason, Verdict};
+    use raftery_behaviour::{Observation, Verdict};
 
     use super::*;
 
@@ -188,6 +203,32 @@ mod tests {
             own: Some(90_000),
             others_median: Some(300),
         };
-        assert_eq!(batch.evidence(1, "slow_disk").unwrap().measures, [expected]);
+        let evidence = batch.evidence(1, "slow_disk", |id| id.to_string());
+        assert_eq!(evidence.unwrap().measures, [expected]);
+    }
+
+    #[test]
+    fn each_broken_link_is_explained_with_its_peer() {
+        let reward = |peer| {
+            let reason = Reason::LinkDown {
+                peer: MemberId(peer),
+            };
+            (
+                1,
+                Reward::from(&Verdict {
+                    member: MemberId(1),
+                    points: 0,
+                    reason,
+                }),
+            )
+        };
+        let batch = Batch {
+            at_ms: 0,
+            rewards: [2, 3].map(reward).into(),
+            intervals: Vec::new(),
+        };
+        let evidence = batch.evidence(1, "link_down", |id| format!("m{}", id.0));
+        let expected = "It and m2 cannot reach each other. It and m3 cannot reach each other.";
+        assert_eq!(evidence.unwrap().text, expected);
     }
 }

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use raftery_behaviour::Scoring;
-use raftery_proto::insight::{BatchRequest, WindowsRequest};
+use raftery_behaviour::{MemberId, Scoring};
+use raftery_proto::insight::{BatchRequest, Verdict, WindowsRequest};
 use serde::Serialize;
 
 use crate::archive::{self, Mongodb};
@@ -42,6 +42,8 @@ pub(crate) struct Behaviour {
     /// There may be verdicts before the chart.
     has_earlier: bool,
     is_from_mongodb: bool,
+    /// The time of the cluster's last window, if that lies well before the end of the chart.
+    silent_since_ms: Option<u64>,
     problem: Option<String>,
 }
 
@@ -85,6 +87,7 @@ impl Ledger {
             range.start = range.start.max(oldest.min(end - SPAN_MS_MIN));
         }
         let served = self.members.served.borrow().lines(&range);
+        let silent_since_ms = self.recent.borrow().silent_since(end);
         let name = |id| self.members.name(id);
         let Some(mongodb) = self
             .mongodb
@@ -96,6 +99,7 @@ impl Ledger {
                 chart: self.recent.borrow().chart(range, name),
                 served,
                 is_from_mongodb: false,
+                silent_since_ms,
                 problem: self.problem.borrow().clone(),
             });
         };
@@ -121,8 +125,13 @@ impl Ledger {
             has_earlier: true,
             served,
             is_from_mongodb: true,
+            silent_since_ms,
             problem: None,
         })
+    }
+
+    pub(crate) fn verdicts_from(&self, index: u64) -> Vec<(u64, Verdict)> {
+        self.recent.borrow().verdicts_from(index)
     }
 
     pub(crate) async fn evidence(&self, index: u64, member: u64, reason: &str) -> Result<Evidence> {
@@ -139,7 +148,8 @@ impl Ledger {
             }
             (json, None) => json.map(|_| None)?,
         };
-        let evidence = batch.and_then(|batch| batch.evidence(member, reason));
+        let name = |id: MemberId| self.members.name(id.0);
+        let evidence = batch.and_then(|batch| batch.evidence(member, reason, name));
         evidence.context("the measurements of this scoring window are no longer retained")
     }
 

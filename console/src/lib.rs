@@ -43,6 +43,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use raftery_diagnosis::{Overview, text};
+use raftery_proto::insight::Verdict;
 use tokio::net::TcpListener;
 
 pub use self::archive::Mongodb;
@@ -106,6 +107,18 @@ impl Console {
     #[must_use]
     pub fn overview(&self) -> Overview {
         self.pages.overview()
+    }
+
+    /// Returns the verdicts from a Raft index on, without the routine ones, each with its index.
+    #[must_use]
+    pub fn verdicts_from(&self, index: u64) -> Vec<(u64, Verdict)> {
+        self.pages.ledger.verdicts_from(index)
+    }
+
+    /// Returns the measurements behind such a verdict as sentences, or `None` if no member provides them.
+    pub async fn explain(&self, index: u64, verdict: &Verdict) -> Option<String> {
+        let evidence = (self.pages.ledger).evidence(index, verdict.member, &verdict.reason);
+        Some(evidence.await.ok()?.text)
     }
 
     /// Gives the page the buttons of a playground. Only the first call counts.

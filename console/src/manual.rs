@@ -9,8 +9,10 @@ use anyhow::{Context, Result};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use serde::Serialize;
 
-/// The name and the text of each page. A name is a path below `docs/` without `.md`, such as `guides/runbooks`.
+/// The name and the text of each page. A name is a path from `docs/` without `.md`, such as `guides/runbooks`.
 static PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
+/// The path in the repository and the content of each image.
+pub(crate) static IMAGES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/images.rs"));
 
 /// Follows the types `Tag` and `Content` of the browser.
 #[derive(Debug, Serialize)]
@@ -103,12 +105,10 @@ fn link(from: &str, url: &str) -> (&'static str, (&'static str, String)) {
         "" => format!("docs/{from}.md"),
         _ => normalise(&format!("docs/{from}/../{file}")),
     };
-    let name = path.strip_prefix("docs/").map(|it| {
-        it.strip_suffix(".md")
-            .map_or_else(|| format!("{it}/README"), str::to_owned)
-    });
-    match name.filter(|name| markdown(name).is_some()) {
-        Some(name) => ("a", ("href", format!("#manual/{name}/{anchor}"))),
+    let name = (path.strip_prefix("docs/")).map_or_else(|| format!("../{path}"), str::to_owned);
+    let name = (name.strip_suffix(".md")).map_or_else(|| format!("{name}/README"), str::to_owned);
+    match markdown(&name) {
+        Some(_) => ("a", ("href", format!("#manual/{name}/{anchor}"))),
         None => ("span", ("title", path)),
     }
 }
@@ -139,6 +139,18 @@ fn nodes<'a>(
     let mut all = Vec::new();
     while let Some(event) = events.next() {
         all.push(match event {
+            Event::Start(Tag::Image { dest_url, .. }) => {
+                let texts = nodes(events, cell, page).into_iter().map(|it| match it {
+                    Node::Text(text) => text,
+                    Node::Element { .. } => String::new(),
+                });
+                let path = normalise(&format!("docs/{page}/../{dest_url}"));
+                Node::Element {
+                    name: "img",
+                    attributes: [("src", path), ("alt", texts.collect())].into(),
+                    children: Vec::new(),
+                }
+            }
             Event::Start(tag) => {
                 let (name, attribute) = match tag {
                     Tag::Heading { .. } => ("h2", None),
@@ -226,6 +238,7 @@ mod tests {
             ("https://etcd.io/#a", "a", "https://etcd.io/#a"),
             ("../../examples/demo.yaml", "span", "examples/demo.yaml"),
             ("../../README.md#a", "span", "README.md"),
+            ("../../CHANGELOG.md#a", "a", "#manual/../CHANGELOG/a"),
         ] {
             let (name, (_, value)) = link("guides/runbooks", url);
             assert_eq!((name, &*value), (element, target));

@@ -19,6 +19,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 
+use crate::manual::IMAGES;
 use crate::pages::Pages;
 
 /// The largest key fits, in hexadecimal digits.
@@ -27,47 +28,16 @@ const QUESTION_BYTES_MAX: usize = 32 << 20;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const LOOPBACK_HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 const TEXT: &str = "text/plain; charset=utf-8";
-const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-const ASSETS: [(&str, &str, &str); 22] = [
-    (
-        "",
-        "text/html; charset=utf-8",
-        include_str!("../assets/index.html"),
-    ),
-    (
-        "style.css",
-        "text/css; charset=utf-8",
-        include_str!("../assets/style.css"),
-    ),
-    (
-        "icon.svg",
-        "image/svg+xml",
-        include_str!("../assets/icon.svg"),
-    ),
-    ("main.js", SCRIPT, include_str!("../assets/main.js")),
-    (
-        "behaviour.js",
-        SCRIPT,
-        include_str!("../assets/behaviour.js"),
-    ),
-    ("changes.js", SCRIPT, include_str!("../assets/changes.js")),
-    ("chart.js", SCRIPT, include_str!("../assets/chart.js")),
-    ("clients.js", SCRIPT, include_str!("../assets/clients.js")),
-    ("data.js", SCRIPT, include_str!("../assets/data.js")),
-    ("diff.js", SCRIPT, include_str!("../assets/diff.js")),
-    ("dom.js", SCRIPT, include_str!("../assets/dom.js")),
-    ("format.js", SCRIPT, include_str!("../assets/format.js")),
-    ("key.js", SCRIPT, include_str!("../assets/key.js")),
-    ("keys.js", SCRIPT, include_str!("../assets/keys.js")),
-    ("manual.js", SCRIPT, include_str!("../assets/manual.js")),
-    ("overview.js", SCRIPT, include_str!("../assets/overview.js")),
-    ("play.js", SCRIPT, include_str!("../assets/play.js")),
-    ("plots.js", SCRIPT, include_str!("../assets/plots.js")),
-    ("quotas.js", SCRIPT, include_str!("../assets/quotas.js")),
-    ("requests.js", SCRIPT, include_str!("../assets/requests.js")),
-    ("source.js", SCRIPT, include_str!("../assets/source.js")),
-    ("value.js", SCRIPT, include_str!("../assets/value.js")),
+macro_rules! assets {
+    ($($name:literal),*) => { [$(($name, include_bytes!(concat!("../assets/", $name)))),*] };
+}
+
+#[rustfmt::skip]
+const ASSETS: [(&str, &[u8]); 23] = assets![
+    "index.html", "style.css", "icon.svg", "main.js", "behaviour.js", "changes.js", "chart.js", "clients.js", "data.js",
+    "diff.js", "dom.js", "format.js", "key.js", "keys.js", "manual.js", "overview.js", "play.js", "plots.js",
+    "quotas.js", "requests.js", "source.js", "value.js", "view.js"
 ];
 
 /// With Trusted Types, the browser refuses to turn any text into markup.
@@ -119,10 +89,11 @@ async fn respond(request: Request<Incoming>, token: &str, pages: &Pages) -> Resp
         let text = "The token in this URL is missing or wrong. Open the complete URL that the console printed. It changes whenever the console starts.\n";
         return response(StatusCode::FORBIDDEN, TEXT, text);
     }
-    let asset = ASSETS.iter().find(|(name, ..)| Some(*name) == file);
+    let file = file.map(|it| if it.is_empty() { "index.html" } else { it });
+    let asset = (ASSETS.iter().chain(IMAGES)).find(|(name, _)| Some(*name) == file);
     match (request.method(), file, asset) {
-        (&Method::GET | &Method::HEAD, _, Some((_, kind, content))) => {
-            response(StatusCode::OK, kind, *content)
+        (&Method::GET | &Method::HEAD, _, Some((name, content))) => {
+            response(StatusCode::OK, content_type(name), *content)
         }
         (&Method::GET, None, _) => {
             let mut redirect = response(StatusCode::TEMPORARY_REDIRECT, TEXT, "");
@@ -153,6 +124,17 @@ async fn respond(request: Request<Incoming>, token: &str, pages: &Pages) -> Resp
             TEXT,
             "The console has no such page.\n",
         ),
+    }
+}
+
+fn content_type(file: &str) -> &'static str {
+    match file.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        Some("png") => "image/png",
+        _ => TEXT,
     }
 }
 

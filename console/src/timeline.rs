@@ -1,5 +1,5 @@
-//! Turns verdicts into scores over time, and into events: streaks of verdicts, changes of leader, and members that join
-//! or leave.
+//! Turns verdicts into scores over time, and into events: streaks of verdicts, outages, changes of leader, and members
+//! that join or leave.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -17,19 +17,25 @@ const EVENTS_MAX: usize = 200;
 const STREAK_GAP_WINDOWS: u64 = 3;
 /// A single slow window costs no points, and happens on any disk. So many in a streak are worth showing.
 const NOTABLE_WINDOWS_MIN: u64 = 3;
+/// An ordinary election leaves a shorter gap between two windows.
+const OUTAGE_MS_MIN: u64 = 5_000;
 /// An archive's range needs earlier windows from which the scores build up.
 const WINDOWS_KEPT: usize = 2 * RETAINED_BATCHES_MAX;
 /// The reasons that raise the fast score.
-const SLOWNESS: [&str; 6] = [
+const SLOWNESS: [&str; 10] = [
     "heartbeats_missed",
     "unreachable",
     "slow_disk",
     "slow_acknowledgements",
     "slow_links",
     "far_behind",
+    "packet_loss",
+    "cpu_starved",
+    "certificate_refused",
+    "peer_port_blocked",
 ];
-/// The member of this verdict may have left already.
-const OF_FORMER_LEADER: &str = "judged_by_followers";
+/// The members of these verdicts may have left already.
+const OF_FORMER_LEADER: [&str; 3] = ["judged_by_followers", "paused", "disk_stalled"];
 
 /// Consecutive windows, with the scores after each.
 #[derive(Debug)]
@@ -104,8 +110,10 @@ enum Kind {
         is_handed_over: bool,
         /// The reason for which the previous leader was slow in its last window.
         cause: Option<String>,
-        /// The time between the windows of the two terms.
-        gap_ms: u64,
+    },
+    /// The time between the windows of two terms. It belongs to no member.
+    Outage {
+        until_ms: u64,
     },
     Joined,
     Left,
@@ -143,6 +151,22 @@ impl Timeline {
         self.steps.back().map_or(0, |step| step.index + 1)
     }
 
+    /// Returns the time of the last window, if the next one is overdue at `now_ms`.
+    pub(crate) fn silent_since(&self, now_ms: u64) -> Option<u64> {
+        let last = self.steps.back()?;
+        (now_ms >= last.at_ms + last.window_ms + OUTAGE_MS_MIN).then_some(last.at_ms)
+    }
+
+    /// Returns the verdicts from a Raft index on, without the routine ones, each with its index.
+    pub(crate) fn verdicts_from(&self, index: u64) -> Vec<(u64, Verdict)> {
+        let steps = self
+            .steps
+            .range(self.steps.partition_point(|it| it.index < index)..);
+        Vec::from_iter(
+            steps.flat_map(|step| step.verdicts.iter().map(|it| (step.index, it.clone()))),
+        )
+    }
+
     pub(crate) fn push(&mut self, mut window: Window) {
         if !window.scoring_json.is_empty() {
             self.scoring = serde_json::from_str(&window.scoring_json).unwrap_or(self.scoring);
@@ -169,7 +193,7 @@ impl Timeline {
             let score = self.scores.entry(member).or_insert(first);
             *score =
                 score.after_window(points, own().any(is_slow), window.window_ms, &self.scoring);
-            if verdict.reason != OF_FORMER_LEADER {
+            if own().any(|it| !OF_FORMER_LEADER.contains(&&*it.reason)) {
                 scores.push((member, *score));
             }
         }
@@ -216,17 +240,18 @@ impl Timeline {
         // Each point gets a window, although windows are a little longer than their setting.
         let count = (length / (2 * self.scoring.window_ms.max(1))).clamp(1, POINTS_MAX);
         let mut lines: BTreeMap<u64, Line> = BTreeMap::new();
+        let blank = |member| Line {
+            member: MemberId(member),
+            name: name(member),
+            slow: vec![None; count as usize],
+            fast: vec![None; count as usize],
+            led: Vec::new(),
+        };
         let mut last_leader = None;
         for step in self.steps.iter().filter(|step| range.contains(&step.at_ms)) {
             let point = ((step.at_ms - range.start) * count / length) as usize;
             for &(member, score) in &step.scores {
-                let line = lines.entry(member).or_insert_with(|| Line {
-                    member: MemberId(member),
-                    name: name(member),
-                    slow: vec![None; count as usize],
-                    fast: vec![None; count as usize],
-                    led: Vec::new(),
-                });
+                let line = lines.entry(member).or_insert_with(|| blank(member));
                 line.slow[point] = Some(line.slow[point].unwrap_or(i32::MAX).min(score.slow()));
                 line.fast[point] = line.fast[point].max(Some(score.fast()));
                 match line.led.last_mut() {
@@ -242,6 +267,12 @@ impl Timeline {
             }
             last_leader = Some((step.leader, step.term));
         }
+        // During an outage nobody is judged, but the page still draws the members' requests and resources.
+        if lines.is_empty()
+            && let Some(step) = self.steps.iter().rfind(|it| it.at_ms < range.start)
+        {
+            return step.members().map(blank).collect();
+        }
         lines.into_values().collect()
     }
 
@@ -250,10 +281,20 @@ impl Timeline {
         let mut events: Vec<Event> = Vec::new();
         let mut streaks: BTreeMap<(u64, &str), usize> = BTreeMap::new();
         let befores = std::iter::once(None).chain(self.steps.iter().map(Some));
-        for (before, step) in befores
-            .zip(&self.steps)
-            .filter(|(_, step)| range.contains(&step.at_ms))
-        {
+        for (before, step) in befores.zip(&self.steps) {
+            let outage = before.and_then(|before| step.outage_since(before));
+            if let Some(it) = outage.filter(|it| it.start < range.end && it.end > range.start) {
+                events.push(Event {
+                    member: MemberId(0),
+                    name: "The cluster".to_owned(),
+                    at_ms: it.start,
+                    index: step.index,
+                    kind: Kind::Outage { until_ms: it.end },
+                });
+            }
+            if !range.contains(&step.at_ms) {
+                continue;
+            }
             let event = |member, kind| Event {
                 member: MemberId(member),
                 name: name(member),
@@ -291,14 +332,23 @@ impl Timeline {
             }
         }
         events.retain(|event| match &event.kind {
-            Kind::Verdict(streak) => streak.points != 0 || streak.windows >= NOTABLE_WINDOWS_MIN,
-            Kind::Leader { .. } | Kind::Joined | Kind::Left => true,
+            Kind::Verdict(it) => {
+                it.points != 0
+                    || it.windows >= NOTABLE_WINDOWS_MIN
+                    || !SLOWNESS.contains(&&*it.reason)
+            }
+            Kind::Leader { .. } | Kind::Outage { .. } | Kind::Joined | Kind::Left => true,
         });
         events
     }
 }
 
 impl Step {
+    fn outage_since(&self, before: &Self) -> Option<Range<u64>> {
+        let gap = before.at_ms..self.at_ms.saturating_sub(self.window_ms);
+        (self.term != before.term && gap.end >= gap.start + OUTAGE_MS_MIN).then_some(gap)
+    }
+
     fn changes_since(&self, before: &Self, name: &impl Fn(u64) -> String) -> Vec<(u64, Kind)> {
         let mut changes = Vec::new();
         if !self.members().eq(before.members()) {
@@ -318,7 +368,6 @@ impl Step {
                     .iter()
                     .any(|verdict| verdict.reason == "took_over"),
                 cause: before.slowness_of_leader(),
-                gap_ms: self.at_ms.saturating_sub(before.at_ms + self.window_ms),
             };
             changes.push((self.leader, kind));
         }
@@ -350,8 +399,9 @@ impl Streak {
     }
 
     fn extend(&mut self, step: &Step, points: i32) {
+        // A member gets one verdict for each of its broken links.
+        self.windows += u64::from(self.until_ms != step.at_ms);
         self.until_ms = step.at_ms;
-        self.windows += 1;
         self.points += i64::from(points);
         if points < self.worst_points {
             (self.worst_points, self.evidence_index) = (points, step.index);

@@ -134,13 +134,24 @@ async fn play(args: &PlaygroundArgs, program: &Path, directory: &Path) -> Result
         never = console.run() => match never {},
         never = load::run(&endpoints), if !args.no_load => match never {},
         never = products.stock(), if !args.no_load => match never {},
+        ended = report(&console) => ended,
         ended = converse(&console, &mut members, &products) => ended,
     }
 }
 
-/// Obeys the typed commands, and tells what the cluster does. Without an input, it goes on until a signal.
+/// Tells what the cluster does. That may wait for a member, so it must not delay the commands.
+async fn report(console: &Console) -> Result<()> {
+    let mut news = News::default();
+    loop {
+        let texts = news.since_last(console, Instant::now().into()).await;
+        texts.iter().try_for_each(|text| tell(text))?;
+        sleep(POLL_PERIOD).await;
+    }
+}
+
+/// Obeys the typed commands. Without an input, it goes on until a signal.
 async fn converse(console: &Console, members: &mut [Member], products: &Products) -> Result<()> {
-    let (mut lines, mut news, mut ticks) = (typed_lines(), News::default(), interval(POLL_PERIOD));
+    let (mut lines, mut ticks) = (typed_lines(), interval(POLL_PERIOD));
     let (sender, mut clicks) = mpsc::channel(1);
     console.send_commands_to(sender);
     let (mut cpu_runs, mut cpu_turn) = (true, Instant::now());
@@ -158,9 +169,9 @@ async fn converse(console: &Console, members: &mut [Member], products: &Products
                 members.iter().try_for_each(|member| member.throttle(cpu_runs))?;
                 continue;
             }
-            now = ticks.tick() => {
-                let ended = members.iter_mut().filter_map(|member| member.check().err());
-                ended.map(|error| format!("{error:#}")).chain(news.since_last(&console.overview(), now.into())).try_for_each(|text| tell(&text))?;
+            _ = ticks.tick() => {
+                let mut ended = members.iter_mut().filter_map(|member| member.check().err());
+                ended.try_for_each(|error| tell(&format!("{error:#}")))?;
                 continue;
             }
         };

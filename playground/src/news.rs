@@ -3,17 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use raftery_console::Console;
 use raftery_diagnosis::{Level, Overview};
+use raftery_proto::insight::Verdict;
 
 /// A member's trouble is over after so long without a bad verdict.
 const CALM: Duration = Duration::from_secs(5);
 /// A shorter interruption of writes, such as a leader transfer, is not announced.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
+/// Without points, these verdicts are the noise of any machine.
+const NOISE: [&str; 3] = ["slow_disk", "slow_acknowledgements", "heartbeats_missed"];
 
 #[derive(Default)]
 pub(super) struct News {
     cluster: String,
     outage_since: Option<Instant>,
+    /// The Raft index from which verdicts are new.
+    next_index: u64,
     members: BTreeMap<String, Trouble>,
 }
 
@@ -27,7 +33,8 @@ struct Trouble {
 
 impl News {
     /// Returns a sentence for the cluster and for each member, if that has changed.
-    pub(super) fn since_last(&mut self, overview: &Overview, now: Instant) -> Vec<String> {
+    pub(super) async fn since_last(&mut self, console: &Console, now: Instant) -> Vec<String> {
+        let overview = console.overview();
         let is_writable = overview.writes.level == Level::Good;
         let cluster = format!("{}. {}", overview.writes.title, overview.writes.text);
         let mut news = Vec::from_iter(self.on_writes(is_writable, cluster, now));
@@ -35,10 +42,22 @@ impl News {
         if !is_writable {
             return news;
         }
+        for (index, verdict) in console.verdicts_from(self.next_index) {
+            self.next_index = index + 1;
+            if let Some(text) = self.on_verdict(&overview, &verdict, now) {
+                news.push(text);
+                news.extend(
+                    console
+                        .explain(index, &verdict)
+                        .await
+                        .map(|it| format!("  {it}")),
+                );
+            }
+        }
         for row in &overview.members {
             let trouble = self.members.entry(row.name.clone()).or_default();
-            let verdict = (row.verdict.as_ref())
-                .and_then(|(points, reason)| trouble.on_verdict(*points, reason, now));
+            let is_rewarded = row.verdict.as_ref().is_some_and(|(points, _)| *points > 0);
+            let verdict = (is_rewarded && trouble.ends(now)).then(|| "is healthy again".to_owned());
             let shedding = row
                 .is_shedding
                 .filter(|it| *it != std::mem::replace(&mut trouble.is_shedding, *it));
@@ -51,6 +70,21 @@ impl News {
             );
         }
         news
+    }
+
+    fn on_verdict(
+        &mut self,
+        overview: &Overview,
+        verdict: &Verdict,
+        now: Instant,
+    ) -> Option<String> {
+        let row = overview
+            .members
+            .iter()
+            .find(|it| it.id.0 == verdict.member)?;
+        let trouble = self.members.entry(row.name.clone()).or_default();
+        let text = trouble.on_verdict(verdict.points, &verdict.reason, now)?;
+        Some(format!("{} {text}", row.name))
     }
 
     /// Returns `text` if it is new, unless it describes an outage that has only just begun.
@@ -67,19 +101,23 @@ impl News {
 
 impl Trouble {
     fn on_verdict(&mut self, points: i32, reason: &str, now: Instant) -> Option<String> {
-        if points >= 0 && reason != "slow_links" {
-            self.last_seen
-                .take_if(|at| points > 0 && now >= *at + CALM)?;
-            self.reasons.clear();
-            return Some("is healthy again".to_owned());
+        if points > 0 || (points == 0 && NOISE.contains(&reason)) {
+            return None;
         }
         self.last_seen = Some(now);
         // A slow disk also delays acknowledgements.
         let is_explained = reason == "slow_acknowledgements" && self.reasons.contains("slow_disk");
         (!is_explained && self.reasons.insert(reason.to_owned())).then(|| match points {
-            0.. => format!("responds slowly, which costs no points: {reason}"),
+            0.. => format!("gets a verdict without points: {reason}"),
             _ => format!("is penalised: {points} {reason}"),
         })
+    }
+
+    /// Returns true once, when the member has been calm for a while.
+    fn ends(&mut self, now: Instant) -> bool {
+        let has_ended = self.last_seen.take_if(|at| now >= *at + CALM).is_some();
+        self.reasons.retain(|_| !has_ended);
+        has_ended
     }
 }
 
@@ -115,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_disk_is_told_once() {
+    fn each_trouble_is_told_once() {
         let (mut trouble, start) = (Trouble::default(), Instant::now());
         let told = [
             (0, 1, "led"),
@@ -126,16 +164,22 @@ mod tests {
             (9, 1, "led"),
             (10, 1, "led"),
             (11, -8, "slow_disk"),
+            (12, 0, "heartbeats_missed"),
+            (12, 0, "link_down"),
+            (13, 0, "link_down"),
         ]
         .map(|(second, points, reason)| {
-            trouble.on_verdict(points, reason, start + Duration::from_secs(second))
+            let now = start + Duration::from_secs(second);
+            let ended = (points > 0 && trouble.ends(now)).then(|| "is healthy again".to_owned());
+            trouble.on_verdict(points, reason, now).or(ended)
         });
         assert_eq!(
             Vec::from_iter(told.into_iter().flatten()),
             [
                 "is penalised: -10 slow_disk",
                 "is healthy again",
-                "is penalised: -8 slow_disk"
+                "is penalised: -8 slow_disk",
+                "gets a verdict without points: link_down"
             ]
         );
     }

@@ -62,6 +62,12 @@ class Browser:
     def open(self, url):
         self.call("url", url=url)
 
+    def reload(self):
+        """Opens the URL anew, as a colleague does who has received it."""
+        url = self.script("return location.href")
+        self.open("about:blank")
+        self.open(url)
+
     def script(self, code, *arguments):
         return self.call("execute/sync", script=code, args=arguments)
 

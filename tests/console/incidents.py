@@ -14,6 +14,7 @@ def test_slow_requests_and_actions_of_all_members_are_traced(machine, browser):
     cluster = Cluster(machine, 2, "--warning-unary-request-duration=1us")
     for number in range(3):
         cluster.put(f"{MARKUP}{number}".encode(), bytes(100_000))
+    cluster.put(b"k" * 414, b"")
     for line in [["user", "add", "root:pass"], ["user", "grant-role", "root", "root"], ["user", "add", "<b>:pass"],
                  ["user", "grant-role", "<b>", "root"], ["user", "add", "shop:pass"], ["auth", "enable"]]:  # fmt: skip
         wait_for(line, lambda line=line: machine.attempt("etcdctl", f"--endpoints={cluster.url}", *line).returncode == 0)
@@ -33,6 +34,7 @@ def test_slow_requests_and_actions_of_all_members_are_traced(machine, browser):
     listed = row("Slowest requests", "KV/Range", f"prefix {MARKUP}", "OK")
     assert [listed[it] for it in ["Client", "Member", "Keys", "Bytes out"]] == ["<b> at 127.0.0.1", "node-2", "3", "293 KiB"]
     assert row("Slowest requests", "KV/Put", f"{MARKUP}0")["Member"] == "node-1"
+    row("Slowest requests", "KV/Put", "k… (414 bytes)")
     assert row("Slowest requests", "compacted")["Result"] == "OutOfRange"
     assert row("Administrative actions", "KV/Compact", "node-2")["Subject"] == "revision 2"
     row("Administrative actions", "Auth/AuthEnable", "node-1")
@@ -74,6 +76,14 @@ def test_a_full_database_is_charted_and_links_to_its_runbook(machine, browser):
         page, _, anchor = link.removeprefix("#manual/").rpartition("/")
         assert isinstance(ask(console, "manual", page=page, anchor=anchor), list), link
 
+    browser.click("nav a", "Manual")
+    browser.shows("The Raftery manual", ".manual h2")
+    assert browser.text(".manual li span[title]") == "", "each entry is a link"
+    browser.click(".manual a", "Changelog")
+    browser.shows("Changelog", ".manual h2")
+    for page in ["architecture", "guides/console"]:
+        browser.open(f"{console}#manual/{page}/")
+        wait_for("the images", lambda page=page: browser.script(f"return document.querySelector('.manual img[src^=\"docs/{page}\"]')?.naturalWidth"), 60)
     browser.click(".manual .note a", "Contents")
     browser.click(".manual a", "Quick start")
     browser.shows("Run the playground", ".manual h2")

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 import browser as chromium
 import data
 import incidents
+import views
 from machine import Machine, wait_for
 from programs import MARKUP, Cluster, Playground, ask, printed
 
@@ -36,13 +37,13 @@ def test_a_slow_leader_is_penalised_and_replaced_on_the_open_page(machine, brows
     wait_for("a penalty", lambda: any(f"{leader} slow disk" in it and "−" in it for it in browser.text(".events").replace("\n−", " −").split("\n")))
     browser.tab_to(f"{leader} slow disk")
     browser.press(chromium.ENTER)
-    assert "Median of the others" in browser.shows("An fsync took", ".evidence")
+    assert "Median of the others" in browser.shows("An fsync takes", ".evidence")
     assert browser.text(".cause").startswith("fsync latency")
     wait_for("its fsync latency in the chart", lambda: browser.drawn("fsync", True)[int(leader[-1]) - 1] > 150)
     browser.shows(f" {leader}, in term", ".events")
     print(f"figure: penalty, evidence and new leader on the page {time.monotonic() - began:.1f} s after the fault")
     assert playground.prints(r"(node-\d) leads") != leader
-    playground.prints(f"{leader} is penalised: -\\d+ slow_")
+    playground.prints(rf"{leader} is penalised: -\d+ slow_\w+\n\S+ +An \w+ takes ")
     assert browser.script("return window.isSamePage && document.activeElement.matches('button.event')"), "the focus stays"
 
     browser.click("nav a", "Clients")
@@ -134,7 +135,7 @@ def test_keys_and_values_are_text(machine, browser):
         (b"quotes \"'`&amp;", b'"\\" \'', "quotes \"'`&amp;", '"\\" \''),
         (b"controls \x00\x1b[31m\n\xe2\x80\xae", b"\x00\r\\", r"controls \x00\x1b[31m\x0a\xe2\x80\xae", r"\x00\x0d\\"),
         (b"invalid \xff\xc3", b"\xc3\xa4\xff", r"invalid \xff\xc3", r"ä\xff"),
-        (b"k" * len(large), b"of a long key", f"k… ({len(large)} bytes)", "of a long key"),
+        (b"k" * len(large), b"of a long key", f"kk ({len(large)} bytes, hash ", "of a long key"),
         (b"large", large, "large", "0123456789abcde\n0123"),
     ]
     for key, value, *_ in pairs:
@@ -183,6 +184,8 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     cluster = Cluster(machine, 1)
     for key in [b"shop/mine/a", b"shop/theirs/secret", b"other/secret"]:
         cluster.put(key, b"value")
+    for name, lease in [(b"shop/mine/lock", 10), (b"other/lock", 11)]:
+        cluster.claim(name, lease)
     wait_for("users", lambda: machine.attempt("etcdctl", f"--endpoints={cluster.url}", "role", "add", "shop").returncode == 0)
     for line in ["role grant-permission shop read shop/mine/ --prefix", "user add shop:pass", "user grant-role shop shop",
                  "user add root:pass", "user grant-role root root", "auth enable"]:  # fmt: skip
@@ -193,24 +196,31 @@ def test_a_user_sees_only_its_prefix(machine, browser):
     console = cluster.console("--user=shop:pass")
     browser.open(f"{console}#data")
     browser.find(".tree a", "a")
-    assert next(row.split("\t")[:2] for row in browser.text(".tree tbody tr").split("\n") if "\t" in row) == ["All keys", "1"]
+    assert next(row.split("\t")[:2] for row in browser.text(".tree tbody tr").split("\n") if "\t" in row) == ["All keys", "2"]
     assert not any(word in browser.text() for word in ["theirs", "other", "secret"])
     for question in ["usage", "history", "value"]:
         assert "permission denied" in ask(console, question, hex=b"other/secret".hex(), revision="0")["problem"]
     assert "permission denied" in ask(console, "keys", prefix=b"other/".hex(), after="", contains="")["problem"]
     assert ask(console, "keys", prefix="", after="", contains=b"secret".hex()) == {"keys": [], "next": None}
     browser.click("button", "By name")
-    assert browser.shows("shop/mine/a", ".names a") == "shop/mine/a"
+    assert browser.shows("shop/mine/a", ".names a").split() == ["shop/mine/a", "shop/mine/lock/a"]
     browser.click("nav a", "Changes")
     browser.shows("permission denied. Enter a prefix")
     assert "permission denied" in ask(console, "changes", hex=b"shop/".hex(), span=100)["problem"]
     browser.type("input[name=prefix]", "shop/mine/" + chromium.ENTER)
-    assert [(it["Prefix"], it["Created"]) for it in wait_for("its changes", lambda: browser.rows("Periods"))] == [("shop/mine/", "1")]
+    periods = wait_for("its changes", lambda: browser.rows("Periods"))
+    assert (sum(int(it["Created"]) for it in periods), all(it["Prefix"].startswith("shop/mine/") for it in periods)) == (2, True)
     browser.click("nav a", "Clients")
     browser.shows("Only a user with the role root")
+    assert [(it["Name"], it["Client"]) for it in browser.rows("Locks and elections")] == [("shop/mine/lock", "only root may see it")]
+    assert not any(word in json.dumps(ask(console, "clients")) for word in ["127.0.0.1", "other"])
+    cluster.ctl("--user=root:pass", "user", "delete", "shop")
+    browser.click("nav a", "Overview")
+    browser.shows("cannot log in", ".headline")
+    assert "No problems" not in browser.text()
     assert browser.errors() == []
     usage = json.loads(machine.run("raftery", "usage", f"--endpoint={cluster.url}", "--user=root:pass", "--prefix=shop/", "-o", "json"))
-    assert [(it["name"], it["keys"]) for it in usage["children"]] == [("theirs/", 1), ("mine/", 1)]
+    assert [(it["name"], it["keys"]) for it in usage["children"]] == [("mine/", 2), ("theirs/", 1)]
 
 
 def test_a_named_user_has_its_own_rights_and_not_those_of_the_certificate(machine, _browser):
@@ -289,7 +299,7 @@ def test_earlier_times_come_from_mongodb(machine, browser):
 
 
 def main():
-    names = globals() | vars(data) | vars(incidents)
+    names = globals() | vars(data) | vars(incidents) | vars(views)
     tests = [it for name, it in names.items() if name.startswith("test_") and any(part in name for part in sys.argv[1:] or [""])]
     failed = 0
     with Machine() as outer, chromium.started(outer) as browser:

@@ -31,6 +31,11 @@ class Cluster:
     def put(self, key, value):
         post(f"{self.url}/v3/kv/put", {"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()})
 
+    def claim(self, name, lease):
+        """Requests a lease and joins the queue of a lock, over connections that end at once."""
+        post(f"{self.url}/v3/lease/grant", {"ID": lease, "TTL": 600})
+        post(f"{self.url}/v3/kv/put", {"key": base64.b64encode(b"%s/%x" % (name, lease)).decode(), "lease": lease})
+
     def ctl(self, *arguments):
         return self.machine.run("etcdctl", f"--endpoints={self.url}", "--command-timeout=60s", *arguments)
 

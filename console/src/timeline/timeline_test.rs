@@ -75,6 +75,24 @@ fn scores_equal_those_of_the_ledger() {
         ),
         (-7, Reason::Restarted { times: 1 }),
         (5, Reason::CaughtUp),
+        (-3, Reason::PacketLoss { lossy: 2, links: 2 }),
+        (
+            -3,
+            Reason::CpuStarved {
+                delay_micros: 9,
+                median_micros: 1,
+            },
+        ),
+        (
+            -20,
+            Reason::CertificateRefused {
+                last_heard_ms: None,
+            },
+        ),
+        (-20, Reason::PeerPortBlocked),
+        (-20, Reason::Paused { paused_ms: 9 }),
+        (0, Reason::PlannedStop { absent_ms: 9 }),
+        (0, Reason::LinkDown { peer: MemberId(2) }),
     ];
     for (points, reason) in reasons {
         let (mut ledger, mut timeline) =
@@ -107,6 +125,32 @@ fn scores_equal_those_of_the_ledger() {
 }
 
 #[test]
+fn outages_and_verdicts_without_points_become_events() {
+    let mut timeline = Timeline::new(Scoring::default(), true);
+    timeline.push(window(1, 1, 1, &[(1, 0, "link_down"), (1, 0, "link_down")]));
+    timeline.push(window(100, 2, 1, &[(1, 0, "planned_restart")]));
+    let events = |range| {
+        let events = timeline.chart(range, |_| String::new()).events;
+        Vec::from_iter(events.into_iter().filter_map(|it| match it.kind {
+            Kind::Verdict(it) => Some(format!("{} {}", it.reason, it.windows)),
+            Kind::Outage { until_ms } => Some(format!("{}..{until_ms}", it.at_ms)),
+            _ => None,
+        }))
+    };
+    assert_eq!(
+        events(0..101_000),
+        ["planned_restart 1", "1000..99000", "link_down 1"]
+    );
+    assert_eq!(events(20_000..80_000), ["1000..99000"]);
+    assert_eq!(
+        timeline.lines(&(20_000..80_000), &|_| String::new()).len(),
+        1
+    );
+    let silent = [105_000, 106_000].map(|now| timeline.silent_since(now));
+    assert_eq!(silent, [None, Some(100_000)]);
+}
+
+#[test]
 fn a_slow_leader_and_a_replacement_become_events() {
     let mut timeline = Timeline::new(Scoring::default(), true);
     for (second, (term, leader, verdicts)) in (1..).zip([
@@ -115,7 +159,11 @@ fn a_slow_leader_and_a_replacement_become_events() {
         (1, 1, &[(1, -10, "slow_disk"), (2, 1, "")]),
         (1, 1, &[(1, -10, "slow_disk"), (2, 1, "")]),
         (2, 2, &[(1, 1, ""), (2, 5, "took_over"), (2, 1, "")]),
-        (2, 2, &[(2, 1, ""), (3, 1, ""), (1, -4, OF_FORMER_LEADER)]),
+        (
+            2,
+            2,
+            &[(2, 1, ""), (3, 1, ""), (1, -4, "judged_by_followers")],
+        ),
     ]) {
         timeline.push(window(second, term, leader, verdicts));
     }
@@ -131,7 +179,7 @@ fn a_slow_leader_and_a_replacement_become_events() {
         "1 judged_by_followers 1 -4 106",
         "3 Joined",
         "1 Left",
-        r#"2 Leader { previous: "m1", term: 2, is_handed_over: true, cause: None, gap_ms: 0 }"#,
+        r#"2 Leader { previous: "m1", term: 2, is_handed_over: true, cause: None }"#,
         "1 slow_disk 3 -20 103",
     ];
     assert_eq!(Vec::from_iter(events), expected);
