@@ -85,6 +85,16 @@ pub(crate) fn explain(
             found.reason = cause;
         }
     }
+    // Several symptoms of one cause cost as much as the worst of them.
+    own.dedup_by(|next, first| {
+        let is_same = next.reason == first.reason;
+        first.points = if is_same {
+            first.points.min(next.points)
+        } else {
+            first.points
+        };
+        is_same
+    });
 }
 
 /// Returns the verdict on a former leader that has reported why it was replaced. It pays only once.

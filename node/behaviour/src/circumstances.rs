@@ -139,7 +139,7 @@ impl Circumstances {
             .any(|it| it.heartbeats_acknowledged > 0 && self.of(it.member).excuse.is_some())
     }
 
-    pub(crate) fn is_starved(&self, member: MemberId, scoring: &Scoring) -> bool {
+    fn is_starved(&self, member: MemberId, scoring: &Scoring) -> bool {
         self.of(member).timer_delay_micros >= scoring.felt_micros()
     }
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::circumstances::{Circumstances, Presence};
 use crate::observation::{LOST_PACKET_MICROS, Link, MemberId, Observation, pair};
 use crate::placement::LIGHT_BYTES_MAX;
-use crate::recent::Recent;
+use crate::recent::{Recent, count_run};
 use crate::scoring::Scoring;
 use crate::verdict::{Reason, Verdict};
 
@@ -22,7 +22,7 @@ use crate::verdict::{Reason, Verdict};
 const LOSSY_WINDOWS_MIN: usize = 4;
 const LOSS_WINDOWS: usize = 10;
 /// The loss must have begun so many windows ago, so that the other links have had the time to show theirs.
-const TRIAL_WINDOWS: usize = 7;
+const TRIAL_WINDOWS: usize = 6;
 /// A loss counts as present for so many windows.
 const PRESENT_WINDOWS: usize = 5;
 /// Round trips that are all late, but differ by less than this, show a longer distance.
@@ -31,6 +31,8 @@ const SPREAD_MICROS_MIN: u64 = LOST_PACKET_MICROS / 4;
 /// and in at most so many of the last [`HISTORY_WINDOWS`]. Loss that all links share hits the idle ones more rarely.
 const CLEAN_LATE_MAX: usize = 2;
 const HISTORY_WINDOWS: usize = 40;
+/// If the leader's own links are in doubt, the other followers must miss a follower in so many windows in a row.
+const DOUBT_WINDOWS: usize = 4;
 /// The link between two followers is down after this time without an answer to a ping.
 const DOWN_MS: u64 = 3_000;
 
@@ -59,9 +61,13 @@ impl History {
         self.samples.iter().take(windows).filter(counts).count()
     }
 
+    fn has_lost_lately(&self) -> bool {
+        self.count(PRESENT_WINDOWS, |it| it.late_ends.contains(&true)) > 0
+    }
+
     fn is_lossy(&self) -> bool {
         self.count(LOSS_WINDOWS, |it| it.is_lost) >= LOSSY_WINDOWS_MIN
-            && self.count(PRESENT_WINDOWS, |it| it.is_lost) > 0
+            && self.has_lost_lately()
             && self.samples.iter().skip(TRIAL_WINDOWS).any(|it| it.is_lost)
             && (0..2).all(|end| self.count(LOSS_WINDOWS, |it| it.late_ends[end]) > 0)
     }
@@ -83,6 +89,11 @@ pub(crate) struct Links {
     /// The followers that another follower reaches in time, and those that the other followers miss.
     vouched: BTreeSet<MemberId>,
     missed: BTreeSet<MemberId>,
+    missed_windows: BTreeMap<MemberId, usize>,
+    /// The followers with which the leader has no contact, although another follower reaches them.
+    cut: BTreeSet<MemberId>,
+    /// The members that are at fault for a loss of packets.
+    lossy: BTreeSet<MemberId>,
     /// [`Circumstances::misses`] of the previous window.
     earlier_misses: BTreeSet<(MemberId, MemberId)>,
     /// The most bytes a second that have passed the leader's links without a delay.
@@ -109,13 +120,22 @@ impl Links {
         self.hear_witnesses(seen, &misses);
         let runs = |it: &&Observation| {
             let situation = around.of(it.member);
-            (responds(it) || self.vouched.contains(&it.member))
+            let may_run = !self.missed.contains(&it.member) && self.present.contains(&it.member);
+            (responds(it)
+                || may_run
+                || self.vouched.contains(&it.member)
+                || self.lossy.contains(&it.member))
                 && situation.excuse.is_none()
                 && situation.presence == Presence::Usual
                 && it.events.restarts == 0
         };
         let running = Vec::from_iter(seen.iter().filter(runs));
         self.present = running.iter().map(|it| it.member).collect();
+        let is_cut =
+            |id: &MemberId| self.vouched.contains(id) && around.misses.contains(&(self.me, *id));
+        self.cut = (seen.iter().filter(|it| !responds(it)).map(|it| it.member))
+            .filter(is_cut)
+            .collect();
         let is_member = |id: &MemberId| seen.iter().any(|it| it.member == *id);
         (self.histories).retain(|(a, b), _| is_member(a) && is_member(b));
         // The last entries of a window arrive in the next one.
@@ -123,7 +143,9 @@ impl Links {
         self.last_bytes = around.bytes_per_second;
         let may_queue = bytes[0].max(bytes[1]) > LIGHT_BYTES_MAX.max(self.proven_bytes / 4 * 5)
             || around.feeds_a_member(seen);
-        let is_loaded = |id| around.is_busy(id, scoring) || around.is_starved(id, scoring);
+        let is_loaded = |id| {
+            around.is_busy(id, scoring) || around.of(id).timer_delay_micros >= SPREAD_MICROS_MIN
+        };
         for (place, a) in seen.iter().enumerate() {
             for b in &seen[..place] {
                 let (low, high) = if a.member < b.member { (a, b) } else { (b, a) };
@@ -148,13 +170,15 @@ impl Links {
         if (self.links_of(self.me)).all(|(_, it)| it.count(2, |sample| sample.is_late) == 0) {
             self.proven_bytes = self.proven_bytes.max(bytes[1]);
         }
+        self.lossy = (self.present.iter().copied())
+            .filter(|id| self.is_at_fault(*id))
+            .collect();
     }
 
     /// Takes the points out of the verdicts on a follower that its link to the leader may have caused.
-    pub(crate) fn excuse(&self, follower: &Observation, verdicts: &mut Vec<Verdict>) {
-        let id = follower.member;
+    pub(crate) fn excuse(&self, id: MemberId, verdicts: &mut Vec<Verdict>) {
         let (is_vouched, is_missed) = (self.vouched.contains(&id), self.missed.contains(&id));
-        let is_cut = self.is_cut(follower);
+        let is_cut = self.cut.contains(&id);
         let is_troubled = !is_missed && self.are_own_links_troubled();
         // Without a report, the first window of a term shows only whom the followers miss.
         let is_unknown = !is_vouched && !is_missed && self.has_witness(id);
@@ -173,12 +197,7 @@ impl Links {
     }
 
     /// Returns the verdict on a member whose links all lose packets, or those on its single bad links.
-    pub(crate) fn verdicts(
-        &self,
-        member: MemberId,
-        seen: &[Observation],
-        scoring: &Scoring,
-    ) -> Vec<Verdict> {
+    pub(crate) fn verdicts(&self, member: MemberId, scoring: &Scoring) -> Vec<Verdict> {
         let verdict = |points, reason| Verdict {
             member,
             points,
@@ -188,7 +207,7 @@ impl Links {
             let reason = Reason::PacketLoss {
                 lossy: self
                     .links_of(member)
-                    .filter(|(_, it)| it.is_lossy())
+                    .filter(|(_, it)| it.has_lost_lately())
                     .count() as u32,
                 links: self.links_of(member).count() as u32,
             };
@@ -197,11 +216,10 @@ impl Links {
         let has_clean_link = |id| self.links_of(id).any(|(_, it)| it.is_clean());
         let bad = self.links_of(member).filter_map(|(peer, history)| {
             let is_down = match [member, peer].contains(&self.me) {
-                true => (seen.iter().filter(|it| [member, peer].contains(&it.member)))
-                    .any(|it| self.is_cut(it)),
+                true => self.cut.contains(&member) || self.cut.contains(&peer),
                 false => history.down_ms >= DOWN_MS,
             };
-            if is_down {
+            if is_down && !self.lossy.contains(&peer) {
                 return Some(Reason::LinkDown { peer });
             }
             (history.is_lossy() && has_clean_link(member) && has_clean_link(peer))
@@ -210,16 +228,22 @@ impl Links {
         bad.map(|reason| verdict(0, reason)).collect()
     }
 
-    /// Returns true if the member's links lose packets, and those between the members without that fault don't.
     pub(crate) fn loses_packets(&self, member: MemberId) -> bool {
-        if !self.is_suspect(member) {
-            return false;
+        self.lossy.contains(&member)
+    }
+
+    /// Returns true if the member's links lose packets, and those between the members without that fault don't. Once
+    /// that is established, it takes less to uphold it.
+    fn is_at_fault(&self, member: MemberId) -> bool {
+        let is_other =
+            |id: &MemberId| *id != member && self.present.contains(id) && !self.is_suspect(*id);
+        let between = (self.histories.iter()).filter(|((a, b), _)| is_other(a) && is_other(b));
+        let mut between = between.map(|(_, it)| it).peekable();
+        if self.lossy.contains(&member) {
+            let losing = self.links_of(member).filter(|(_, it)| it.has_lost_lately());
+            return losing.count() * 2 > self.links_of(member).count() && between.peek().is_some();
         }
-        let others = Vec::from_iter(self.present.iter().filter(|id| !self.is_suspect(**id)));
-        let mut between = (self.histories.iter())
-            .filter(|((a, b), _)| others.contains(&a) && others.contains(&b))
-            .peekable();
-        between.peek().is_some() && between.all(|(_, it)| it.is_clean())
+        self.is_suspect(member) && between.peek().is_some() && between.all(History::is_clean)
     }
 
     /// Returns true if most of the member's links are lossy, and none is clean.
@@ -232,14 +256,6 @@ impl Links {
             && !self.links_of(member).any(|(_, it)| it.is_clean())
     }
 
-    /// Returns true if the leader has no contact with a follower that another follower reaches.
-    fn is_cut(&self, follower: &Observation) -> bool {
-        let id = follower.member;
-        !responds(follower)
-            && self.vouched.contains(&id)
-            && self.earlier_misses.contains(&(self.me, id))
-    }
-
     fn has_witness(&self, follower: MemberId) -> bool {
         (self.present.iter()).any(|id| ![self.me, follower].contains(id))
     }
@@ -248,10 +264,8 @@ impl Links {
     /// them are late.
     fn are_own_links_troubled(&self) -> bool {
         let all = || self.links_of(self.me);
-        let has_lost = |(peer, it): (_, &History)| {
-            !self.missed.contains(&peer)
-                && it.count(PRESENT_WINDOWS, |sample| sample.late_ends.contains(&true)) > 0
-        };
+        let has_lost =
+            |(peer, it): (_, &History)| !self.missed.contains(&peer) && it.has_lost_lately();
         all().any(has_lost)
             || all().count() > 1
                 && all().all(|(_, it)| it.count(PRESENT_WINDOWS, |sample| sample.is_late) > 1)
@@ -264,7 +278,7 @@ impl Links {
     }
 
     fn hear_witnesses(&mut self, seen: &[Observation], misses: &BTreeSet<(MemberId, MemberId)>) {
-        (self.vouched, self.missed) = Default::default();
+        let (mut vouched, mut missed) = (BTreeSet::new(), BTreeSet::new());
         let followers = || seen.iter().filter(|it| !it.is_leader);
         for id in followers().map(|it| it.member) {
             let views = followers()
@@ -286,12 +300,20 @@ impl Links {
                             < LOST_PACKET_MICROS
                     }))
                 });
-            match views.max() {
-                Some(true) => self.vouched.insert(id),
-                Some(false) => self.missed.insert(id),
-                None => false,
-            };
+            let is_reached = views.max();
+            let windows = count_run(&mut self.missed_windows, id, is_reached == Some(false));
+            // A witness may be late by chance.
+            let was_cut = self.cut.contains(&id);
+            let is_in_doubt = was_cut
+                || self.lossy.contains(&self.me)
+                || (self.links_of(self.me)).any(|(peer, it)| peer != id && it.has_lost_lately());
+            if windows >= if is_in_doubt { DOUBT_WINDOWS } else { 1 } {
+                missed.insert(id);
+            } else if is_reached == Some(true) || was_cut {
+                vouched.insert(id);
+            }
         }
+        (self.vouched, self.missed) = (vouched, missed);
     }
 }
 
@@ -313,11 +335,11 @@ fn measure(
         let times = to.round_trip_min_micros.zip(to.round_trips);
         from.is_leader && times.is_some_and(|(min, times)| is_late(min, times.max_micros))
     });
-    let is_lost = pings.contains(&Some(true));
+    let is_lost = pings.contains(&Some(true))
+        || (ends.iter()).any(|(from, to)| misses.contains(&(from.member, to.member)));
     Sample {
         is_measured: pings.iter().all(Option::is_some),
-        is_late: is_lost
-            || (ends.iter()).any(|(from, to)| misses.contains(&(from.member, to.member))),
+        is_late: is_lost,
         is_lost,
         late_ends: [0, 1].map(|end| pings[end] == Some(true) || heartbeats[end]),
     }

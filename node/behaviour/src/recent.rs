@@ -1,6 +1,8 @@
 //! The values of the last few windows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::observation::MemberId;
 
 /// At most `N` values, the newest first.
 #[derive(Debug, Clone)]
@@ -28,4 +30,17 @@ pub(crate) fn middle(values: impl Iterator<Item = u64>) -> Option<u64> {
     let mut values = Vec::from_iter(values);
     values.sort_unstable();
     Some(values[values.len().checked_sub(1)? / 2])
+}
+
+/// Returns for how many windows in a row something has held for a member.
+pub(crate) fn count_run(
+    runs: &mut BTreeMap<MemberId, usize>,
+    member: MemberId,
+    holds: bool,
+) -> usize {
+    let before = runs.remove(&member).unwrap_or(0);
+    match holds {
+        true => *runs.entry(member).or_insert(before + 1),
+        false => 0,
+    }
 }

@@ -9,7 +9,7 @@ use crate::judge::{Allowances, TimingLimits, is_slower_than_others, judge_with, 
 use crate::links::Links;
 use crate::observation::{MemberId, Observation, Report};
 use crate::placement::{Mandate, Misplacement, Placement};
-use crate::recent::Recent;
+use crate::recent::{Recent, count_run};
 use crate::relapses::{LASTING_WINDOWS, Relapses, slow_micros};
 use crate::score::FAST_FIT_MAX;
 use crate::scoring::Scoring;
@@ -81,7 +81,7 @@ impl TermJudge {
         };
         let mut all = judge_with(seen, |_| true, &allowances, limits, scoring);
         for one in seen.iter().filter(|it| !it.is_leader) {
-            self.links.excuse(one, &mut all);
+            self.links.excuse(one.member, &mut all);
         }
         let judged = (seen.iter()).filter(|it| around.of(it.member).excuse.is_none());
         self.relapses.on_window(&Vec::from_iter(judged), &all);
@@ -103,7 +103,7 @@ impl TermJudge {
                 own.insert(0, neutral(self.me, self.placement.reason(found)));
             }
             explain(one, around, scoring, &mut own);
-            self.add_findings(one, seen, around, scoring, &mut own);
+            self.add_findings(one, around, scoring, &mut own);
             if around.has_first_rules {
                 let older = |it: Verdict| {
                     Some(Verdict {
@@ -221,13 +221,12 @@ impl TermJudge {
     fn add_findings(
         &mut self,
         one: &Observation,
-        seen: &[Observation],
         around: &Circumstances,
         scoring: &Scoring,
         own: &mut Vec<Verdict>,
     ) {
         let (member, situation) = (one.member, around.of(one.member));
-        let mut found = self.links.verdicts(member, seen, scoring);
+        let mut found = self.links.verdicts(member, scoring);
         if let Some(loss) = found.first_mut().filter(|it| it.is_slow()) {
             // The loss takes the place of its symptoms, and costs as much as the worst of them.
             let is_symptom = |it: &mut Verdict| {
@@ -300,15 +299,6 @@ fn apply_excuse(excuse: Excuse, last_restart: Restart, verdicts: &mut Vec<Verdic
         let is_forgiven = forgives_snapshot && matches!(it.reason, Reason::SnapshotNeeded { .. });
         !(is_forgiven || it.reason.is_slowness() || it.reason.is_health())
     });
-}
-
-/// Returns for how many windows in a row something has held for a member.
-fn count_run(runs: &mut BTreeMap<MemberId, usize>, member: MemberId, holds: bool) -> usize {
-    let before = runs.remove(&member).unwrap_or(0);
-    match holds {
-        true => *runs.entry(member).or_insert(before + 1),
-        false => 0,
-    }
 }
 
 fn neutral(member: MemberId, reason: Reason) -> Verdict {

@@ -460,7 +460,12 @@ impl Cluster {
             return;
         }
         let (now, mut leaves) = (self.now, self.now);
-        for (end, peer) in ends.into_iter().filter(|(it, _)| it.loss_percent > 0) {
+        // One retransmission repairs all that is lost behind it.
+        let is_held = self.nodes[from].links[to].1[lane as usize] > now + RETRANSMISSION / 100;
+        for (end, peer) in ends
+            .into_iter()
+            .filter(|(it, _)| it.loss_percent > 0 && !is_held)
+        {
             if end.lossy_to.is_none_or(|it| it == peer) && self.rng.u8(..100) < end.loss_percent {
                 leaves = now + RETRANSMISSION;
             }
