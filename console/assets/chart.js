@@ -126,7 +126,7 @@ export function chart({ fromMs, toMs, lines, events }, plots, width, describe) {
   /** @param {LedgerEvent} event */
   const shade = (event) => {
     if (event.kind !== "outage") return null;
-    const width = x(Math.min(event.untilMs, toMs)) - x(event.atMs);
+    const width = Math.max(2, x(Math.min(event.untilMs, toMs)) - x(event.atMs));
     return h("rect", { class: "outage", x: x(event.atMs), y: topOf(0), width, height: lanesBottom - topOf(0) });
   };
 

@@ -208,6 +208,20 @@ mod tests {
     }
 
     #[test]
+    fn the_figures_of_a_stored_reason_can_be_read() {
+        let reason = Reason::CpuStarved {
+            delay_micros: 9,
+            median_micros: 1,
+        };
+        let verdict = Verdict {
+            member: MemberId(1),
+            points: 0,
+            reason: reason.clone(),
+        };
+        assert_eq!(Reward::from(&verdict).decode_reason().unwrap(), reason);
+    }
+
+    #[test]
     fn each_broken_link_is_explained_with_its_peer() {
         let reward = |peer| {
             let reason = Reason::LinkDown {
