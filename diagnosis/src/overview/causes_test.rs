@@ -137,7 +137,7 @@ fn each_incident_is_the_only_warning_and_names_its_member() {
     let table: [(Incident, &str, &str); 12] = [
         (|it, id| it.judge(id, &Reason::Restarted { times: 1 }, 3, 200_000), "crash_loop", "3 times in 3 min"),
         (|it, id| it.judge(id, &Reason::CrashLoop { restarts: 4, within_ms: 30_000 }, 1, 20_000), "crash_loop", "4 times in 50 s"),
-        (|it, id| it.judge(id, &Reason::PacketLoss { lossy: 2, links: 2 }, 3, 0), "packet_loss", "began 9 s ago"),
+        (|it, id| it.judge(id, &Reason::PacketLoss { lossy: 2, links: 2 }, 1, 0), "packet_loss", "began 9 s ago"),
         (|it, id| it.judge(id, &Reason::CpuStarved { delay_micros: 90_000, median_micros: 1_000 }, 3, 0), "cpu_starved", "90 ms"),
         (|it, id| it.judge(id, &Reason::Paused { paused_ms: 700 }, 1, 9_000), "paused", "700 ms"),
         (|it, id| it.judge(id, &Reason::DiskStalled { stalled_ms: 900 }, 1, 9_000), "disk_stalled", "900 ms"),
@@ -202,7 +202,7 @@ fn passing_and_harmless_events_are_no_warning() {
         |it, id| it.shift_clock(id, 900),
         |it, id| it.judge(id, &Reason::Restarted { times: 1 }, 2, 0),
         |it, id| it.judge(id, &Reason::PlannedRestart, 4, 0),
-        |it, id| it.judge(id, &Reason::PacketLoss { lossy: 2, links: 2 }, 2, 0),
+        |it, id| it.judge(id, &Reason::CpuStarved { delay_micros: 30_000, median_micros: 1_000 }, 2, 0),
         |it, id| it.judge(id, &Reason::PacketLoss { lossy: 2, links: 2 }, 50, 9_000),
         |it, id| it.judge(id, &Reason::Paused { paused_ms: 700 }, 1, 60_000),
         |it, id| it.peer(1, id).standing.as_mut().unwrap().last_verdict.as_mut().unwrap().points = -3,

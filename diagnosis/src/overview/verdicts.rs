@@ -27,7 +27,11 @@ impl Sightings {
     /// Returns the verdicts that a member keeps getting. Without a leader, nobody is judged.
     pub(super) fn lasting(&self, id: u64) -> impl Iterator<Item = (Reason, &RecentVerdicts)> {
         let is_judged = self.confirmed().is_some();
-        (self.recent(id)).filter(move |(_, it)| is_judged && it.streak >= STREAK_MIN)
+        self.recent(id).filter(move |(reason, seen)| {
+            // The leader names a loss only after it has seen several.
+            let is_loss = matches!(reason, Reason::PacketLoss { .. } | Reason::LinkLossy { .. });
+            is_judged && seen.streak >= if is_loss { 1 } else { STREAK_MIN }
+        })
     }
 
     /// Returns for how long a member has kept getting a verdict with this reason.
