@@ -62,9 +62,7 @@ pub(crate) async fn timeline(
     let (mut timeline, mut leader) = (None, (0, 0));
     for start in (from..range.end).step_by(QUERY_MS as usize) {
         let end = (start + QUERY_MS).min(range.end);
-        let mut verdicts = archive
-            .verdicts_between(start.cast_signed(), end.cast_signed())
-            .await?;
+        let mut verdicts = archive.verdicts_between(start..end).await?;
         verdicts.sort_unstable_by_key(|verdict| (verdict.id.index, verdict.id.ordinal));
         for batch in verdicts.chunk_by(|a, b| a.id.index == b.id.index) {
             let mut window = window(batch)?;

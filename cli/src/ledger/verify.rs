@@ -1,6 +1,6 @@
 //! `raftery ledger verify`: compares a node's ledger with MongoDB.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use anyhow::Result;
@@ -137,9 +137,13 @@ pub(super) async fn run(node: &Node, output: Output, mongodb: &Mongodb) -> Resul
             result.last_index + 1
         };
         for collection in COLLECTIONS {
-            let found = archive
+            let mut found = archive
                 .documents(collection, from_index, last.index)
                 .await?;
+            // A recovered cluster retains batches that its earlier lineage has stored.
+            let stored: BTreeSet<_> = found.iter().map(document_position).collect();
+            let inherited = archive.inherited(collection, &rows).await?.into_iter();
+            found.extend(inherited.filter(|it| !stored.contains(&document_position(it))));
             let expected = ExpectedDocuments {
                 lineage: &result.lineage,
                 collection,

@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mongodb::bson::{Bson, DateTime, Document, doc};
 use mongodb::error::{Error as DriverError, ErrorKind};
-use mongodb::options::{Acknowledgment, ClientOptions, ReadConcern, ReadPreference, WriteConcern};
+use mongodb::options::{
+    Acknowledgment, ClientOptions, Hint, ReadConcern, ReadPreference, WriteConcern,
+};
 use mongodb::{Client, Collection, Cursor, Database};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::document::{Id, REWARDS_COLLECTION};
+use crate::clocks::{Clocks, OtherClock};
 use crate::error::{ExportError, is_full};
 use crate::tls::{MongodbTls, read_credentials};
 use crate::uri::parse_uri;
@@ -29,6 +30,8 @@ const CONNECTIONS_MAX: u32 = 2;
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// MongoDB's error code for a collection that does not exist.
 const NAMESPACE_NOT_FOUND: i32 = 26;
+/// MongoDB's error code for a hint that names no index, among others.
+const BAD_VALUE: i32 = 2;
 /// With this `appName`, a connection string says that the database belongs to one cluster alone.
 const EXCLUSIVE_APP_NAME: &str = "raftery-exclusive";
 /// A TTL index deletes documents with a delay of a minute or more, and by its own clock.
@@ -41,23 +44,6 @@ pub struct Archive {
     lineage: String,
     servers: String,
     is_exclusive: bool,
-}
-
-/// The fields of a stored verdict from which scores follow.
-#[derive(Debug, Clone, Deserialize)]
-#[expect(
-    missing_docs,
-    reason = "the fields are documented in docs/reference/ledger.md"
-)]
-pub struct BriefVerdict {
-    #[serde(rename = "_id")]
-    pub id: Id,
-    pub term: i64,
-    pub at: DateTime,
-    pub window_ms: i64,
-    pub member: String,
-    pub points: i32,
-    pub reason: String,
 }
 
 /// An index of a collection.
@@ -157,28 +143,6 @@ impl Archive {
         self.run(async { read_all(find.await?).await }).await
     }
 
-    /// Returns the verdicts from one time up to another, in no order.
-    ///
-    /// # Errors
-    /// If MongoDB does not respond or returns an error.
-    pub async fn verdicts_between(
-        &self,
-        from_unix_ms: i64,
-        to_unix_ms: i64,
-    ) -> Result<Vec<BriefVerdict>, ExportError> {
-        let target = self.collection(REWARDS_COLLECTION).clone_with_type();
-        let (from, to) = (
-            DateTime::from_millis(from_unix_ms),
-            DateTime::from_millis(to_unix_ms),
-        );
-        let find = target
-            .find(doc! { "at": { "$gte": from, "$lt": to }, "_id.lineage": &self.lineage })
-            .projection(
-                doc! { "term": 1, "at": 1, "window_ms": 1, "member": 1, "points": 1, "reason": 1 },
-            );
-        self.run(async { read_all(find.await?).await }).await
-    }
-
     /// Counts the documents with a Raft index from `first_index` to `last_index` (inclusive).
     pub(crate) async fn count_documents(
         &self,
@@ -215,7 +179,7 @@ impl Archive {
         };
         match self.with_timeout(list).await? {
             Ok(found) => Ok(found),
-            Err(error) if is_missing_namespace(&error) => Ok(Vec::new()),
+            Err(error) if has_code(&error, NAMESPACE_NOT_FOUND) => Ok(Vec::new()),
             Err(error) => Err(self.convert_error(error)),
         }
     }
@@ -223,10 +187,30 @@ impl Archive {
     /// Returns whether the server is part of neither a replica set nor a sharded cluster. A restart
     /// of the server can change that, so the answer is not kept.
     pub(crate) async fn is_standalone(&self) -> Result<bool, ExportError> {
-        let hello = self.database.run_command(doc! { "isMaster": 1 });
-        let hello = self.run(hello).await?;
+        let hello = self.hello().await?;
         let is_router = hello.get_str("msg").is_ok_and(|msg| msg == "isdbgrid");
         Ok(!is_router && !hello.contains_key("setName"))
+    }
+
+    /// Reads this process's clock and MongoDB's, and combines them with `others`.
+    pub(crate) async fn clocks(&self, others: &[OtherClock]) -> Result<Clocks, ExportError> {
+        let hello = self.hello().await?;
+        let own_ms = DateTime::now().timestamp_millis();
+        let server = hello.get_datetime("localTime").ok();
+        let server = server.map(|time| ("MongoDB's".to_owned(), time.timestamp_millis()));
+        Ok(Clocks::new(own_ms, &[server.as_slice(), others].concat()))
+    }
+
+    /// Refuses a secondary, to which a direct connection may lead. Documents that it lacks would look lost.
+    async fn hello(&self) -> Result<Document, ExportError> {
+        let hello = self.database.run_command(doc! { "isMaster": 1 });
+        let hello = self.run(hello).await?;
+        if matches!(hello.get_bool("ismaster"), Ok(false)) {
+            let why = "it is not the primary of its replica set; connect to the primary, or remove directConnection";
+            let (servers, why) = (self.servers.clone(), why.to_owned());
+            return Err(ExportError::Unreachable { servers, why });
+        }
+        Ok(hello)
     }
 
     /// Returns the write concern with which a write returns once a majority of the servers has
@@ -269,6 +253,32 @@ impl Archive {
     ) -> Result<T, ExportError> {
         let result = self.with_timeout(operation).await?;
         result.map_err(|error| self.convert_error(error))
+    }
+
+    /// Like [`Archive::run`], for an operation with a hint. Returns `None` if that index is missing.
+    pub(crate) async fn run_hinted<T>(
+        &self,
+        operation: impl IntoFuture<Output = Result<T, DriverError>>,
+    ) -> Result<Option<T>, ExportError> {
+        match self.with_timeout(operation).await? {
+            Ok(result) => Ok(Some(result)),
+            Err(error) if has_code(&error, BAD_VALUE) => Ok(None),
+            Err(error) => Err(self.convert_error(error)),
+        }
+    }
+
+    /// Passes the documents of a query to `wants_more` until it returns false.
+    pub(crate) async fn read_while(
+        &self,
+        find: impl IntoFuture<Output = Result<Cursor<Document>, DriverError>>,
+        mut wants_more: impl FnMut(Document) -> bool,
+    ) -> Result<(), ExportError> {
+        self.run(async {
+            let mut cursor = find.await?;
+            while cursor.advance().await? && wants_more(cursor.deserialize_current()?) {}
+            Ok(())
+        })
+        .await
     }
 
     /// Runs an operation with [`OPERATION_TIMEOUT`].
@@ -318,8 +328,13 @@ pub(crate) async fn read_all<T: DeserializeOwned>(
     Ok(found)
 }
 
-fn is_missing_namespace(error: &DriverError) -> bool {
-    matches!(error.kind.as_ref(), ErrorKind::Command(failed) if failed.code == NAMESPACE_NOT_FOUND)
+fn has_code(error: &DriverError, code: i32) -> bool {
+    matches!(error.kind.as_ref(), ErrorKind::Command(failed) if failed.code == code)
+}
+
+/// The index on `at` would lead through the documents of all other clusters.
+pub(crate) fn by_id() -> Hint {
+    Hint::Keys(doc! { "_id": 1 })
 }
 
 /// Returns a filter for a range of Raft indexes. It compares whole `_id`s (MongoDB compares them

@@ -384,6 +384,19 @@ pub fn as_schema_2(document: &Document) -> Document {
     with_hash(document)
 }
 
+/// Returns a stored document as another lineage would store it. An invalid hash stays invalid.
+pub(crate) fn in_lineage(mut document: Document, lineage: &str) -> Document {
+    let is_valid = has_valid_hash(&document);
+    if let Ok(id) = document.get_document_mut("_id") {
+        id.insert("lineage", lineage);
+    }
+    if !is_valid {
+        return document;
+    }
+    document.remove("hash");
+    with_hash(document)
+}
+
 fn with_hash(mut document: Document) -> Document {
     let hash = hash_document(&document).expect(ENCODES);
     document.insert("hash", hash);

@@ -50,8 +50,8 @@ pub enum ExportError {
     Unreachable {
         /// Host and port of each server in the connection string.
         servers: String,
-        /// Why no server is reachable, in one phrase.
-        why: &'static str,
+        /// What the driver knows of each server.
+        why: String,
     },
     /// A server accepted the connection but did not respond to an operation.
     #[error("MongoDB at {servers} did not respond within {} s", after.as_secs())]
@@ -73,7 +73,7 @@ pub enum ExportError {
         why: String,
     },
     /// MongoDB holds a document with the same `_id` but another hash. Somebody must look at it:
-    /// either two clusters share a lineage, or the document was edited.
+    /// the document was edited, or the export did not write it.
     #[error(
         "collection {collection} contains a different document with the _id {id}; inspect it, then \
          delete it"
@@ -161,17 +161,14 @@ impl ExportError {
             ErrorKind::InvalidTlsConfig { message, .. } => Self::Uri {
                 why: message.clone(),
             },
-            ErrorKind::ServerSelection { message, .. } => Self::Unreachable {
+            ErrorKind::ServerSelection { message, .. }
+            | ErrorKind::ConnectionPoolCleared { message, .. } => Self::Unreachable {
                 servers,
-                why: why_unreachable(message),
+                why: without_details(message),
             },
             ErrorKind::Io(source) => Self::Unreachable {
                 servers,
-                why: why_unreachable(&source.to_string()),
-            },
-            ErrorKind::ConnectionPoolCleared { message, .. } => Self::Unreachable {
-                servers,
-                why: why_unreachable(message),
+                why: source.to_string(),
             },
             _ => Self::Driver(Box::new(error)),
         }
@@ -187,33 +184,30 @@ pub(crate) fn is_full(code: i32, message: &str) -> bool {
     }
 }
 
-/// Extracts the cause from the driver's message. The driver describes the state of all servers in
-/// one long sentence and offers the cause only as a part of that text.
-fn why_unreachable(message: &str) -> &'static str {
-    let causes = [
-        ("Connection refused", "connection refused"),
-        ("failed to lookup address", "host name not found"),
-        (
-            "not valid for name",
-            "its TLS certificate names another host",
-        ),
-        ("certificate expired", "its TLS certificate has expired"),
-        ("certificate", "TLS certificate is not trusted"),
-        ("tls", "TLS handshake failed"),
-        ("timed out", "no response"),
-        ("unreachable", "no route to the host"),
-        ("ReplicaSetNoPrimary", "the replica set has no primary"),
-        // None of the causes above: the handshake with the server is still unanswered.
-        ("No available servers", "no response"),
-    ];
-    let message = message.to_lowercase();
-    let found = causes
-        .iter()
-        .find(|(text, _)| message.contains(&text.to_lowercase()));
-    found.map_or(
-        "the connection broke, or no server accepts writes",
-        |(_, why)| why,
-    )
+/// Reduces the driver's description of all servers to their addresses, and their errors or roles. The rest is long,
+/// and has figures that would change the status at each attempt.
+fn without_details(message: &str) -> String {
+    let before = |text: &str, end: &str| text.split(end).next().unwrap_or(text).to_owned();
+    let field = |text: &str, name: &str, end: &str| Some(before(text.split_once(name)?.1, end));
+    let describe = |server: &str| {
+        let role = field(server, "Type: ", ",").map(|role| before(&role, " "));
+        let state = field(server, "Error: Kind: ", ", labels: ").or(role);
+        let state = state.filter(|it| it != "Unknown");
+        let state = state.as_deref().unwrap_or("no response");
+        format!("{}: {state}", before(server, ","))
+    };
+    let mut servers = Vec::from_iter(message.split("{ Address: ").skip(1).map(describe));
+    // The driver describes its servers in no order, and forgets those of another replica set.
+    servers.sort();
+    let set = field(message, "Set Name: ", ",").map(|name| before(&name, " }"));
+    match (set, servers.join("; ")) {
+        (Some(set), all) if all.is_empty() => {
+            format!("no server belongs to the replica set {set}; check the option replicaSet")
+        }
+        (Some(set), all) => format!("found no primary of the replica set {set}; {all}"),
+        (None, all) if all.is_empty() => before(message, ", labels: "),
+        (None, all) => all,
+    }
 }
 
 /// Returns the error's message followed by those of its causes, in one line.

@@ -7,8 +7,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use raftery_ledger::LedgerRow;
 use tokio::sync::watch;
 
+use crate::clocks::OtherClock;
 use crate::error::{DENIED, VOLUME_OF, with_causes};
+use crate::expiry::Expiry;
 use crate::exporter::Exporter;
+use crate::fork::chains;
 use crate::members::Roster;
 use crate::tls::MongodbTls;
 use crate::upkeep::Upkeep;
@@ -61,6 +64,9 @@ pub trait BatchSource: Send + Sync + 'static {
         max: usize,
     ) -> impl Future<Output = Result<Vec<LedgerRow>, ReadError>> + Send;
 
+    /// Returns the clocks that can reveal an error of this node's wall clock. Nothing expires while there is none.
+    fn other_clocks(&self) -> impl Future<Output = Vec<OtherClock>> + Send;
+
     /// Returns what is known about the members. Without it, their names are not exported.
     fn roster(&self) -> impl Future<Output = Option<Roster>> + Send {
         async { None }
@@ -85,6 +91,8 @@ pub struct ExportSettings {
 /// Batches that are ready for export.
 #[derive(Debug, Clone)]
 pub struct Batches {
+    /// The batch at the export cursor, if it is still retained.
+    pub previous: Option<LedgerRow>,
     /// The first batches that are not exported yet, in the order of their index.
     pub rows: Vec<LedgerRow>,
     /// The number of all batches that are not exported yet, including `rows`.
@@ -208,6 +216,7 @@ impl<S: BatchSource> ExportLoop<S> {
         let mut progress = Progress {
             round_max: ROUND_BATCHES_MAX,
             restored: None,
+            swept: 0,
         };
         let exported = self.source.exported_after(0, 1).await;
         if exported.is_ok_and(|rows| rows.is_empty()) {
@@ -252,10 +261,25 @@ impl<S: BatchSource> ExportLoop<S> {
         if connection.losses_checked_at.elapsed() >= LOSS_CHECK_INTERVAL {
             self.check(&mut connection, progress).await?;
         }
-        let Batches { rows, pending } = self.source.next_batches(progress.round_max).await?;
+        let Batches {
+            previous,
+            rows,
+            pending,
+        } = self.source.next_batches(progress.round_max).await?;
         self.status.send_modify(|status| status.pending = pending);
         connection.upkeep.make_room(&rows).await?;
-        connection.exporter.export(&rows).await?;
+        let (exporter, previous) = (&connection.exporter, previous.as_slice());
+        self.resolve_fork(exporter, &[previous, &rows].concat())
+            .await?;
+        let clocks = self.source.other_clocks().await;
+        connection.upkeep.admit(&rows, &clocks).await?;
+        exporter.export(&rows).await?;
+        // The driver reconnects silently, so MongoDB may have gone back since the last export. Once
+        // the cursor has moved, no sample would reveal that.
+        if (exporter.lacks_unexpired(previous, Expiry::default())).await? {
+            self.restore_lost_documents(&mut connection, progress)
+                .await?;
+        }
         if let Some(roster) = self.source.roster().await {
             let (upkeep, is_caught_up) = (&mut connection.upkeep, pending <= rows.len() as u64);
             upkeep.name_members(&roster, &rows, is_caught_up).await;
@@ -312,7 +336,8 @@ impl<S: BatchSource> ExportLoop<S> {
         connection: &mut Connection,
         progress: &mut Progress,
     ) -> Result<(), AnyError> {
-        connection.upkeep.expire().await;
+        let clocks = self.source.other_clocks().await;
+        connection.upkeep.expire(&clocks).await;
         connection.upkeep.recheck_members();
         self.restore_lost_documents(connection, progress).await?;
         connection.losses_checked_at = Instant::now();
@@ -321,8 +346,8 @@ impl<S: BatchSource> ExportLoop<S> {
 
     /// Exports retained batches again if MongoDB has lost them, because its collections were
     /// dropped or a backup was restored. Such a loss affects the oldest documents, the newest, or a
-    /// whole collection, so looking up a few samples detects it. It does not detect single deleted
-    /// documents; `raftery ledger verify` does. The replicated export cursor does not move.
+    /// whole collection, so looking up a few samples detects it. For other holes, each call also checks
+    /// the next round of a sweep through all retained batches. The replicated export cursor does not move.
     ///
     /// After an error, the next call continues where this one stopped.
     async fn restore_lost_documents(
@@ -340,7 +365,12 @@ impl<S: BatchSource> ExportLoop<S> {
             }
         }
         if progress.restored.is_none() {
-            let mut has_losses = false;
+            // Rounds overlap by one batch, so that they also cover the indexes between them.
+            let max = progress.round_max + 1;
+            let round = self.source.exported_after(progress.swept, max).await?;
+            let mut has_losses = self.resolve_fork(exporter, &round).await?
+                || exporter.lacks_unexpired(&round, expiry).await?;
+            progress.swept = round.get(max - 1).map_or(0, |last| last.index - 1);
             let samples = self.source.loss_check_samples(expiry.before_unix_ms);
             let mut samples = samples.await?;
             if let Some(last_dropped) = expiry.before_index.checked_sub(1) {
@@ -361,6 +391,7 @@ impl<S: BatchSource> ExportLoop<S> {
             let Some(last) = rows.last() else {
                 break;
             };
+            self.resolve_fork(exporter, &rows).await?;
             if exporter.lacks_unexpired(&rows, expiry).await? {
                 connection.upkeep.make_room(&rows).await?;
                 // Making room may have dropped these very batches.
@@ -377,6 +408,28 @@ impl<S: BatchSource> ExportLoop<S> {
         );
         Ok(())
     }
+
+    /// Sets an abandoned history aside if it has documents among these consecutive batches. Returns true if so.
+    async fn resolve_fork(
+        &self,
+        exporter: &Exporter,
+        rows: &[LedgerRow],
+    ) -> Result<bool, AnyError> {
+        let Some(fork) = exporter.archive().find_fork(rows).await? else {
+            return Ok(false);
+        };
+        // A failed attempt may have stored batches after the cursor.
+        let pending = self.source.next_batches(ROUND_BATCHES_MAX).await?;
+        let mut own = chains(&pending.rows);
+        let mut after = Some(fork.index.saturating_sub(1));
+        while let Some(index) = after {
+            let rows = self.source.exported_after(index, ROUND_BATCHES_MAX).await?;
+            own.extend(chains(&rows));
+            after = rows.last().map(|row| row.index);
+        }
+        exporter.set_aside(&fork, &own).await?;
+        Ok(true)
+    }
 }
 
 /// The state of the export that outlives a connection.
@@ -386,6 +439,8 @@ struct Progress {
     round_max: usize,
     /// While lost documents are restored: the index up to which all are stored.
     restored: Option<u64>,
+    /// The index after which the sweep for holes continues.
+    swept: u64,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Writes batches to MongoDB so that each document is stored exactly once.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ impl Exporter {
     }
 
     /// Writes the batches. After `Ok`, a majority of the replica set has journaled every document,
-    /// whether this call or an earlier one wrote it. After an error, some documents may be stored;
+    /// under this lineage or an earlier one. After an error, some documents may be stored;
     /// exporting the same batches again adds the others.
     ///
     /// # Errors
@@ -90,31 +90,28 @@ impl Exporter {
         expiry: Expiry,
     ) -> Result<(), ExportError> {
         let durable = self.archive.durable().await?;
-        let mut rewards = InsertBuffer::new(REWARDS_COLLECTION);
-        let mut intervals = InsertBuffer::new(INTERVALS_COLLECTION);
-        let mut scorings = InsertBuffer::new(SCORINGS_COLLECTION);
+        let mut made = [
+            (REWARDS_COLLECTION, Vec::new()),
+            (INTERVALS_COLLECTION, Vec::new()),
+            (SCORINGS_COLLECTION, Vec::new()),
+        ];
         for row in rows {
-            let mut made = documents(self.archive.lineage(), row);
-            if expiry.covers_row(row) {
-                made.rewards.clear();
-                made.intervals.clear();
+            let documents = documents(self.archive.lineage(), row);
+            if !expiry.covers_row(row) {
+                made[0].1.extend(documents.rewards);
+                made[1].1.extend(documents.intervals);
             }
-            for (buffer, documents) in [
-                (&mut rewards, made.rewards),
-                (&mut intervals, made.intervals),
-                (&mut scorings, made.scorings),
-            ] {
-                for document in documents {
-                    if let Some(full) = buffer.push(document) {
-                        self.insert(buffer.collection, &full, &durable).await?;
-                    }
-                }
-            }
+            made[2].1.extend(documents.scorings);
         }
-        for buffer in [rewards, intervals, scorings] {
-            if !buffer.documents.is_empty() {
-                self.insert(buffer.collection, &buffer.documents, &durable)
-                    .await?;
+        for (collection, mut documents) in made.into_iter().filter(|(_, it)| !it.is_empty()) {
+            let inherited = self.archive.inherited(collection, rows).await?;
+            let inherited: HashSet<_> = inherited.iter().map(index_and_ordinal).collect();
+            documents.retain(|it| !inherited.contains(&index_and_ordinal(it)));
+            let mut rest = &documents[..];
+            while !rest.is_empty() {
+                let (first, later) = rest.split_at(insert_length(rest));
+                self.insert(collection, first, &durable).await?;
+                rest = later;
             }
         }
         Ok(())
@@ -153,7 +150,9 @@ impl Exporter {
                 .archive
                 .count_documents(collection, first.index, last.index)
                 .await?;
-            if found < expected {
+            if found < expected
+                && found + (self.archive.inherited(collection, rows).await?.len() as u64) < expected
+            {
                 return Ok(true);
             }
         }
@@ -177,7 +176,7 @@ impl Exporter {
     /// Inserts documents that may be stored already. The insert is unordered, so that a duplicate
     /// does not prevent the documents after it from being written. The reported number of inserted
     /// documents is ignored, because after duplicates servers count differently.
-    async fn insert(
+    pub(crate) async fn insert(
         &self,
         collection: &'static str,
         documents: &[Document],
@@ -281,39 +280,16 @@ impl Exporter {
     }
 }
 
-/// Collects the documents of one insert.
-struct InsertBuffer {
-    collection: &'static str,
-    documents: Vec<Document>,
-    bytes: usize,
-}
-
-impl InsertBuffer {
-    fn new(collection: &'static str) -> Self {
-        Self {
-            collection,
-            documents: Vec::new(),
-            bytes: 0,
-        }
-    }
-
-    /// Adds a document. If it does not fit into the current insert, returns the documents collected
-    /// so far and starts a new insert.
-    fn push(&mut self, document: Document) -> Option<Vec<Document>> {
-        // A document that can't be encoded can't be inserted either; then the driver returns the
-        // error.
-        let bytes = document.to_vec().map_or(0, |bytes| bytes.len());
-        let is_full = !self.documents.is_empty()
-            && (self.documents.len() >= INSERT_DOCUMENTS_MAX
-                || self.bytes + bytes > INSERT_BYTES_MAX);
-        let full = is_full.then(|| {
-            self.bytes = 0;
-            std::mem::take(&mut self.documents)
-        });
-        self.bytes += bytes;
-        self.documents.push(document);
-        full
-    }
+/// Returns how many of the first documents go into one insert. That is at least one.
+fn insert_length(documents: &[Document]) -> usize {
+    let mut bytes = 0;
+    let fits = |document: &&Document| {
+        // A document that can't be encoded can't be inserted either; then the driver returns the error.
+        bytes += document.to_vec().map_or(0, |encoded| encoded.len());
+        bytes <= INSERT_BYTES_MAX
+    };
+    let fitting = documents.iter().take_while(fits).count();
+    fitting.clamp(1, INSERT_DOCUMENTS_MAX)
 }
 
 /// Returns the number of documents that a batch has in a collection.
@@ -332,19 +308,13 @@ mod tests {
 
     #[test]
     fn inserts_are_bounded_by_documents_and_by_bytes() {
-        let mut small = InsertBuffer::new(REWARDS_COLLECTION);
-        let full = (0..=INSERT_DOCUMENTS_MAX).find_map(|_| small.push(doc! { "a": 1 }));
-        assert_eq!(full.map(|full| full.len()), Some(INSERT_DOCUMENTS_MAX));
-        assert_eq!(small.documents.len(), 1);
-
-        let mut large = InsertBuffer::new(REWARDS_COLLECTION);
-        let document = doc! { "a": "x".repeat(INSERT_BYTES_MAX / 3) };
-        let full = (0..3).find_map(|_| large.push(document.clone()));
-        assert_eq!(full.map(|full| full.len()), Some(2));
-
-        let mut huge = InsertBuffer::new(REWARDS_COLLECTION);
-        let document = doc! { "a": "x".repeat(2 * INSERT_BYTES_MAX) };
-        assert!(huge.push(document.clone()).is_none(), "an empty insert");
-        assert_eq!(huge.push(document).map(|full| full.len()), Some(1));
+        for (bytes, expected) in [
+            (1, INSERT_DOCUMENTS_MAX),
+            (INSERT_BYTES_MAX / 3, 2),
+            (2 * INSERT_BYTES_MAX, 1),
+        ] {
+            let documents = vec![doc! { "a": "x".repeat(bytes) }; expected + 1];
+            assert_eq!(insert_length(&documents), expected);
+        }
     }
 }

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::archive::{Archive, StoredIndex};
-use crate::document::COLLECTIONS;
+use crate::document::{COLLECTIONS, REWARDS_COLLECTION};
 use crate::error::{ExportError, with_causes};
-use crate::expiry::{EXPIRING_COLLECTIONS, time_before};
+use crate::expiry::EXPIRING_COLLECTIONS;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval doubles up to this while builds fail, because each one may read a whole collection.
@@ -47,6 +47,11 @@ impl IndexKeeper {
     pub(crate) fn warning(&self) -> Option<String> {
         self.warning.borrow().clone()
     }
+}
+
+/// Returns the keys of the index that finds the verdicts of one lineage.
+pub(crate) fn history_keys() -> Document {
+    doc! { "_id.lineage": 1, "member": 1, "at": 1 }
 }
 
 struct Checker {
@@ -125,7 +130,7 @@ impl Checker {
     ) -> Result<(), ExportError> {
         let archive = &self.archive;
         // Without the index, only the record tells that these documents have expired.
-        let expired = time_before(lifetime);
+        let expired = archive.clocks(&[]).await?.before(lifetime);
         let target = archive.collection(collection);
         let stored = archive.run(target.distinct("_id.lineage", doc! {})).await?;
         for lineage in stored
@@ -146,11 +151,14 @@ impl Checker {
         collection: &str,
         stored: &[StoredIndex],
     ) -> Result<(), ExportError> {
-        let wanted = [
+        let mut wanted = vec![
             ("member", doc! { "member": 1, "term": 1, "window": 1 }),
             ("window", doc! { "term": 1, "window": 1 }),
             ("at", doc! { "at": 1 }),
         ];
+        if collection == REWARDS_COLLECTION {
+            wanted.push(("history", history_keys()));
+        }
         let is_stored = |keys: &Document| {
             let mut stored = stored.iter();
             stored.any(|index| index.keys.keys().eq(keys.keys()))

@@ -18,31 +18,37 @@
 //!   success only if the stored document has the same hash, or that of [`as_schema_2`].
 
 mod archive;
+mod clocks;
 mod document;
 mod error;
 mod expiry;
 mod export_loop;
 mod exporter;
+mod fork;
 mod history;
 mod indexes;
 mod members;
 mod own_thread;
+mod record;
 mod space;
 mod tls;
 mod upkeep;
 mod uri;
 
-pub use archive::{Archive, BriefVerdict};
+pub use archive::Archive;
+pub use clocks::OtherClock;
 pub use document::{
     COLLECTIONS, Documents, Header, INTERVALS_COLLECTION, Id, Interval, REWARDS_COLLECTION, Reward,
     SCHEMA_VERSION, SCORINGS_COLLECTION, as_schema_2, documents, has_valid_hash,
 };
 pub use error::ExportError;
-pub use expiry::{Expiry, LINEAGES_COLLECTION};
+pub use expiry::Expiry;
 pub use export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
 pub use exporter::Exporter;
+pub use history::BriefVerdict;
 pub use members::{MEMBERS_COLLECTION, Roster, StoredMember};
 pub use own_thread::export_on_own_thread;
+pub use record::LINEAGES_COLLECTION;
 pub use tls::MongodbTls;

@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mongodb::bson::{DateTime, Document, doc};
-use mongodb::error::ErrorKind;
-use mongodb::options::{Hint, ReadConcern};
+use mongodb::options::ReadConcern;
 use raftery_behaviour::MemberId;
 use raftery_ledger::LedgerRow;
 
 use crate::archive::{Archive, read_all};
-use crate::document::{REWARDS_COLLECTION, date};
+use crate::document::date;
 use crate::error::{ExportError, with_causes};
 
 /// Name of the collection with one document for each member of each lineage.
@@ -172,23 +171,12 @@ impl Archive {
         Ok(found.iter().filter_map(decode).collect())
     }
 
-    /// Returns the times of the first and the last stored verdict on a member. Returns none without
-    /// the index on `member`, because the search would read the whole collection.
-    pub(crate) async fn verdict_times(&self, id: MemberId) -> Result<Vec<DateTime>, ExportError> {
-        let target = self.collection(REWARDS_COLLECTION);
-        let mut times = Vec::new();
-        for order in [1, -1] {
-            let find = target
-                .find_one(doc! { "member": id.to_string(), "_id.lineage": self.lineage() })
-                .sort(doc! { "term": order, "window": order })
-                .hint(Hint::Keys(doc! { "member": 1, "term": 1, "window": 1 }));
-            match self.with_timeout(find).await? {
-                Ok(found) => times.extend(found.and_then(|it| it.get_datetime("at").ok().copied())),
-                Err(error) if matches!(*error.kind, ErrorKind::Command(_)) => return Ok(Vec::new()),
-                Err(error) => return Err(self.convert_error(error)),
-            }
+    /// Gives the members of this lineage their names in another one.
+    pub(crate) async fn copy_members(&self, lineage: &str) -> Result<(), ExportError> {
+        for (id, member) in self.members().await? {
+            self.store_member(lineage, id, &member).await?;
         }
-        Ok(times)
+        Ok(())
     }
 
     /// Completes the times of a member, and stores it.
@@ -210,6 +198,16 @@ impl Archive {
             let last = times.into_iter().chain(member.left_at).max();
             member.left_at = last.or_else(|| rows.last().map(time));
         }
+        self.store_member(self.lineage(), id, &member).await?;
+        Ok(member)
+    }
+
+    async fn store_member(
+        &self,
+        lineage: &str,
+        id: MemberId,
+        member: &StoredMember,
+    ) -> Result<(), ExportError> {
         let mut names = doc! { "cluster": &member.cluster };
         if let Some(name) = &member.name {
             names.insert("name", name);
@@ -221,10 +219,10 @@ impl Archive {
         if let Some(at) = member.left_at {
             update.insert("$max", doc! { "left_at": at });
         }
-        let key = doc! { "_id": { "lineage": self.lineage(), "member": id.to_string() } };
+        let key = doc! { "_id": { "lineage": lineage, "member": id.to_string() } };
         let target = self.collection(MEMBERS_COLLECTION);
         let write = target.update_one(key, update).upsert(true);
         self.run(write.write_concern(self.durable().await?)).await?;
-        Ok(member)
+        Ok(())
     }
 }

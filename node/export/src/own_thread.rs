@@ -8,6 +8,7 @@ use raftery_ledger::LedgerRow;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
+use crate::clocks::OtherClock;
 use crate::export_loop::{
     BatchSource, Batches, CursorError, ExportLoop, ExportSettings, ExportStatus, ReadError,
 };
@@ -72,6 +73,7 @@ trait DynSource: Send + Sync {
     fn mark(&self, index: u64) -> Boxed<'_, Result<(), CursorError>>;
     fn samples(&self, since_unix_ms: u64) -> Boxed<'_, Rows>;
     fn after(&self, index: u64, max: usize) -> Boxed<'_, Rows>;
+    fn clocks(&self) -> Boxed<'_, Vec<OtherClock>>;
     fn members(&self) -> Boxed<'_, Option<Roster>>;
 }
 
@@ -90,6 +92,10 @@ impl<S: BatchSource> DynSource for S {
 
     fn after(&self, index: u64, max: usize) -> Boxed<'_, Rows> {
         Box::pin(self.exported_after(index, max))
+    }
+
+    fn clocks(&self) -> Boxed<'_, Vec<OtherClock>> {
+        Box::pin(self.other_clocks())
     }
 
     fn members(&self) -> Boxed<'_, Option<Roster>> {
@@ -114,6 +120,10 @@ impl BatchSource for AnySource {
 
     async fn exported_after(&self, index: u64, max: usize) -> Rows {
         self.0.after(index, max).await
+    }
+
+    async fn other_clocks(&self) -> Vec<OtherClock> {
+        self.0.clocks().await
     }
 
     async fn roster(&self) -> Option<Roster> {

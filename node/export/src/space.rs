@@ -37,6 +37,12 @@ pub(crate) enum Course {
 impl Space {
     /// Reads the answer to `dbStats`. Returns `None` if the server does not tell.
     pub(crate) fn from_stats(stats: &Document) -> Option<Self> {
+        // mongos adds up the shards' figures, but each shard fills its own volume.
+        if let Ok(shards) = stats.get_document("raw") {
+            let shards = (shards.values()).filter_map(|it| Self::from_stats(it.as_document()?));
+            return shards
+                .min_by_key(|it| i128::from(it.free_bytes) - i128::from(it.reserve_bytes()));
+        }
         let bytes = |name: &str| match stats.get(name)? {
             Bson::Double(number) => (*number >= 0.0).then_some(*number as u64),
             Bson::Int64(number) => u64::try_from(*number).ok(),
@@ -111,6 +117,14 @@ mod tests {
             let courses = (space.course(false), space.course(true));
             assert_eq!(courses, (keeping, dropping), "{space:?}");
         }
+    }
+
+    #[test]
+    fn the_fullest_shard_counts() {
+        let shard = |used: f64| doc! { "fsTotalSize": 1e10, "fsUsedSize": used };
+        let raw = doc! { "a": shard(1e9), "b": shard(9.9e9), "unused": { "fsTotalSize": 0 } };
+        let stats = doc! { "raw": raw, "fsTotalSize": 2e10, "fsUsedSize": 1.09e10 };
+        assert_eq!(Space::from_stats(&stats), Space::from_stats(&shard(9.9e9)));
     }
 
     #[test]

@@ -6,9 +6,12 @@ use mongodb::bson::{DateTime, doc};
 use raftery_ledger::LedgerRow;
 
 use crate::archive::Archive;
+use crate::clocks::OtherClock;
+use crate::document::{date, int64};
 use crate::error::{ExportError, VOLUME_OF, with_causes};
 use crate::indexes::IndexKeeper;
 use crate::members::{MemberKeeper, Roster};
+use crate::record::Record;
 use crate::space::{Course, Space};
 
 /// Space is measured after this time, or after this many intervals (about 2 MB with their verdicts).
@@ -38,10 +41,8 @@ impl Upkeep {
         drops_oldest: bool,
     ) -> Result<Self, ExportError> {
         // A record tells other clusters that this one needs no TTL index.
-        if archive.read_record(archive.lineage()).await?.is_none() {
-            let never = DateTime::from_millis(0);
-            archive.record_expiry(archive.lineage(), never).await?;
-        }
+        let never = DateTime::from_millis(0);
+        archive.record_expiry(archive.lineage(), never).await?;
         // A failure must not stop the export, since there may be room by now.
         if drops_oldest && let Err(error) = archive.finish_drops().await {
             let error = with_causes(&error);
@@ -64,21 +65,51 @@ impl Upkeep {
     }
 
     /// Deletes documents that are older than the retention. A failure is only a warning.
-    pub(crate) async fn expire(&mut self) {
-        let Some(retention) = self.retention else {
-            return;
+    pub(crate) async fn expire(&mut self, others: &[OtherClock]) {
+        if let Some(retention) = self.retention {
+            let why = self.expire_older(retention, others).await;
+            self.expiry_warning = why.unwrap_or_else(|error| {
+                let why = with_causes(&error);
+                Some(format!("expired documents are not deleted: {why}"))
+            });
+        }
+    }
+
+    /// Returns a warning if the clocks hold up the expiry.
+    async fn expire_older(
+        &self,
+        retention: Duration,
+        others: &[OtherClock],
+    ) -> Result<Option<String>, ExportError> {
+        // MongoDB may share the leader's clock. Before its first export, a new leader may not have heard another one.
+        if others.is_empty() {
+            let why = "expired documents are not deleted while the leader cannot read the clock of another member";
+            return Ok(self.measured_at.map(|_| why.to_owned()));
+        }
+        let (started, clocks) = (Instant::now(), self.archive.clocks(others).await?);
+        while self.archive.expire_some(retention, &clocks).await?
+            && started.elapsed() < EXPIRY_TIME_MAX
+        {}
+        Ok(clocks.dissenter.map(|other| {
+            format!("documents expire late, because the leader's clock differs from {other}; correct the wrong clock")
+        }))
+    }
+
+    /// Prepares the lineage's record for new batches, see [`Record::admit`].
+    pub(crate) async fn admit(
+        &self,
+        rows: &[LedgerRow],
+        others: &[OtherClock],
+    ) -> Result<(), ExportError> {
+        let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
+            return Ok(());
         };
-        let started = Instant::now();
-        self.expiry_warning = loop {
-            match self.archive.expire_some(retention).await {
-                Ok(true) if started.elapsed() < EXPIRY_TIME_MAX => {}
-                Ok(_) => break None,
-                Err(error) => {
-                    let why = with_causes(&error);
-                    break Some(format!("expired documents are not deleted: {why}"));
-                }
-            }
-        };
+        let (archive, indexes) = (&self.archive, int64(first.index)..=int64(last.index));
+        let clocks = archive.clocks(others).await?;
+        let dates = Vec::from_iter(rows.iter().map(|row| date(row.batch.at_unix_ms)));
+        let admit = |it: &mut Record| it.admit(indexes, &dates, &clocks, self.retention);
+        let changed = archive.change_record(archive.lineage(), admit).await;
+        changed.map(drop)
     }
 
     /// Returns when there is room for these batches. Drops the oldest if that is allowed and needed.

@@ -1,11 +1,10 @@
 //! Parses connection strings. Errors never quote one, because it may contain a password or be
 //! another secret.
 
-use std::future::IntoFuture;
 use std::time::Duration;
 
 use mongodb::error::ErrorKind;
-use mongodb::options::{ClientOptions, ConnectionString};
+use mongodb::options::ClientOptions;
 
 use crate::error::ExportError;
 
@@ -24,33 +23,40 @@ const OPTION_NAMES: &str = "appName authMechanism authMechanismProperties authSo
 
 /// Parses a connection string. With the scheme `mongodb+srv`, this includes a DNS lookup.
 pub(crate) async fn parse_uri(uri: &str) -> Result<ClientOptions, ExportError> {
-    let parse = ClientOptions::parse(uri).into_future();
-    let why = match tokio::time::timeout(DNS_TIMEOUT, parse).await {
-        Ok(Ok(options)) => return Ok(options),
-        Err(_) => "the DNS server did not return its SRV record in time".to_owned(),
-        Ok(Err(error)) if matches!(error.kind.as_ref(), ErrorKind::DnsResolve { .. }) => {
-            "cannot resolve its DNS records; check the host name".to_owned()
-        }
-        Ok(Err(_)) => match refused_option(uri) {
-            Some(option) => format!(
-                "{option} is not supported, or not with this value or together with the other options; remove or \
-                 correct it"
-            ),
-            None => "check its scheme and hosts, and that user and password are percent-encoded"
-                .to_owned(),
-        },
+    let parsed = tokio::time::timeout(DNS_TIMEOUT, parse_or_explain(uri)).await;
+    let too_late = |_| Err("the DNS server did not return its SRV record in time".to_owned());
+    (parsed.unwrap_or_else(too_late)).map_err(|why| ExportError::Uri { why })
+}
+
+async fn parse_or_explain(uri: &str) -> Result<ClientOptions, String> {
+    let error = match ClientOptions::parse(uri).await {
+        Ok(options) => return Ok(options),
+        Err(error) => error,
     };
-    Err(ExportError::Uri { why })
+    if let ErrorKind::DnsResolve { message, .. } = error.kind.as_ref() {
+        return Err(format!("cannot resolve its DNS records: {message}"));
+    }
+    Err(match refused_option(uri).await {
+        Some(option) => format!(
+            "{option} is not supported, or not with this value or together with the other options; remove or \
+             correct it"
+        ),
+        None => "check its scheme and hosts, and that user and password are percent-encoded".into(),
+    })
 }
 
 /// Describes the option after the longest list of options that the driver accepts.
-fn refused_option(uri: &str) -> Option<String> {
+async fn refused_option(uri: &str) -> Option<String> {
     let (address, query) = uri.split_once('?')?;
     let options: Vec<&str> = query.split('&').collect();
-    let accepted = (0..=options.len()).rfind(|count| {
-        let shorter = format!("{address}?{}", options[..*count].join("&"));
-        ConnectionString::parse(shorter.trim_end_matches('?')).is_ok()
-    })?;
+    let mut accepted = options.len();
+    loop {
+        accepted = accepted.checked_sub(1)?;
+        let shorter = format!("{address}?{}", options[..accepted].join("&"));
+        if (ClientOptions::parse(shorter.trim_end_matches('?')).await).is_ok() {
+            break;
+        }
+    }
     let written = options.get(accepted)?.split('=').next()?;
     let mut names = OPTION_NAMES.split(' ');
     let name = names.find(|name| name.eq_ignore_ascii_case(written));
@@ -68,6 +74,7 @@ mod tests {
     async fn a_refused_option_is_named_without_its_value() {
         for (option, named) in [
             ("compressors=snappy,zstd", "the option compressors "),
+            ("socketTimeoutMS=5000", "the option socketTimeoutMS "),
             ("timeoutms=5000", "the option timeoutMS "),
             ("tlsAllowInvalidHostnames=true", "tlsAllowInvalidHostnames "),
             ("authMechanism=MONGODB-AWS", "the option authMechanism "),

@@ -9,6 +9,7 @@
 mod documentation;
 mod faults;
 mod first_start;
+mod forks;
 mod indexes;
 mod journal;
 mod losses;
@@ -30,8 +31,8 @@ use mongodb::{Client, Collection};
 use raftery_behaviour::{MemberId, Observation, Reason, Rules, Scoring, Verdict, Window};
 use raftery_export::{
     BatchSource, Batches, CursorError, ExportError, ExportLoop, ExportSettings, ExportStatus,
-    Exporter, INTERVALS_COLLECTION, MongodbTls, REWARDS_COLLECTION, ReadError, Roster,
-    SCHEMA_VERSION,
+    Exporter, INTERVALS_COLLECTION, LINEAGES_COLLECTION, MongodbTls, OtherClock,
+    REWARDS_COLLECTION, ReadError, Roster, SCHEMA_VERSION,
 };
 use raftery_ledger::{ChainHash, Ledger, LedgerBatch, LedgerRow, Rows};
 use raftery_rig::mongodb::MongodbServer;
@@ -99,6 +100,13 @@ async fn run(server: &MongodbServer, database: &str, command: Document) {
     let client = Client::with_uri_str(server.uri()).await.unwrap();
     let database = client.database(database);
     database.run_command(command).await.unwrap();
+}
+
+/// Makes the old batches that a loop has just exported look as if it had exported them at their time.
+async fn backdate_export(server: &MongodbServer) {
+    let records = collection(server, LINEAGES_COLLECTION).await;
+    let forget = records.update_many(doc! {}, doc! { "$unset": { "misdated": 1 } });
+    forget.await.unwrap();
 }
 
 async fn count(server: &MongodbServer, name: &str, lineage: &str) -> u64 {
@@ -260,7 +268,7 @@ async fn errors_name_the_cause_and_never_the_password() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("cannot reach MongoDB") && error.contains("connection refused"),
+        error.contains("cannot reach MongoDB") && error.contains("Connection refused"),
         "{error}"
     );
     assert!(!error.contains("secret"), "{error}");
@@ -346,6 +354,8 @@ struct Shared {
     stored: Mutex<StoredLedger>,
     changed: Notify,
     roster: Mutex<Option<Roster>>,
+    /// How many milliseconds a peer's clock is ahead.
+    peer_offset_ms: Mutex<i64>,
 }
 
 impl FakeSource {
@@ -385,7 +395,12 @@ impl BatchSource for FakeSource {
                 if pending > 0 {
                     let cursor = stored.ledger.exported_index();
                     let rows = stored.decode(stored.ledger.batches_after(cursor, max))?;
-                    return Ok(Batches { rows, pending });
+                    let previous = stored.decode(stored.ledger.last_exported())?.pop();
+                    return Ok(Batches {
+                        previous,
+                        rows,
+                        pending,
+                    });
                 }
             }
             changed.await;
@@ -405,6 +420,12 @@ impl BatchSource for FakeSource {
     async fn exported_after(&self, index: u64, max: usize) -> Result<Vec<LedgerRow>, ReadError> {
         let stored = self.0.stored.lock().unwrap();
         stored.decode(stored.ledger.exported_after(index, max))
+    }
+
+    async fn other_clocks(&self) -> Vec<OtherClock> {
+        let offset_ms = *self.0.peer_offset_ms.lock().unwrap();
+        let unix_ms = mongodb::bson::DateTime::now().timestamp_millis() + offset_ms;
+        vec![("the peer's".to_owned(), unix_ms)]
     }
 
     async fn roster(&self) -> Option<Roster> {
@@ -474,6 +495,14 @@ impl TestLoop {
         self.until("the end", |status| *status == ExportStatus::default())
             .await;
         self.is_leading.send_replace(true);
+    }
+
+    /// Makes all checks, and exports a new batch after them.
+    async fn check_and_export(&mut self, window: u64) {
+        self.lead_again().await;
+        let fresh = rows_of_age(window, window + 1, Duration::ZERO);
+        self.source.append_rows(fresh);
+        self.until_exported(window).await;
     }
 
     fn warning(&self) -> String {
@@ -546,7 +575,7 @@ async fn a_wrong_address_is_reported_until_the_file_is_corrected() {
         status
             .last_error
             .as_deref()
-            .is_some_and(|error| error.contains("connection refused"))
+            .is_some_and(|error| error.contains("Connection refused"))
     };
     export.until("the refusal", refused).await;
     assert_eq!(export.warning(), "MongoDB has not taken any documents yet");

@@ -16,8 +16,8 @@ pub struct LedgerBatch {
     pub term: u64,
     /// Number of the window within the term.
     pub window: Window,
-    /// The leader's wall clock at the end of the window, in milliseconds since 1970. Shown to
-    /// people; no decision depends on it.
+    /// The leader's wall clock at the end of the window, in milliseconds since 1970. No score
+    /// depends on it.
     pub at_unix_ms: u64,
     /// Length of the window, in milliseconds.
     pub window_ms: u64,

@@ -197,7 +197,11 @@ impl From<&Verdict> for VerdictJson {
 }
 
 impl VerdictJson {
-    fn verdict(&self) -> Result<Verdict, serde_json::Error> {
+    /// Converts back to the verdict.
+    ///
+    /// # Errors
+    /// If this version does not know its reason.
+    pub fn verdict(&self) -> Result<Verdict, serde_json::Error> {
         let reason = if self.details.is_null() {
             Value::String(self.reason.clone())
         } else {

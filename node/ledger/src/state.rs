@@ -215,7 +215,13 @@ impl Ledger {
     /// Returns the number of retained batches that are not exported yet.
     #[must_use]
     pub fn pending(&self) -> u64 {
-        (self.indexes.len() - self.position_after(self.exported_index)) as u64
+        self.count_after(self.exported_index) as u64
+    }
+
+    /// Returns the number of retained batches after the Raft index `index`.
+    #[must_use]
+    pub fn count_after(&self, index: u64) -> usize {
+        self.indexes.len() - self.position_after(index)
     }
 
     /// Returns the first `max` batches after the Raft index `index`.
@@ -229,6 +235,12 @@ impl Ledger {
         let start = self.position_after(index);
         let end = self.position_after(self.exported_index);
         self.select_rows(start..end.min(start.saturating_add(max)))
+    }
+
+    /// Returns the batch at the export cursor, if it is still retained.
+    pub fn last_exported(&self) -> Rows {
+        let end = self.position_after(self.exported_index);
+        self.select_rows(end.saturating_sub(1)..end)
     }
 
     /// Returns the first `limit` batches at or after the Raft index `from_index`.

@@ -9,12 +9,14 @@ mod sample;
 use std::path::PathBuf;
 
 use mongodb::bson::{Bson, Document, doc};
-use raftery_export::{COLLECTIONS, INTERVALS_COLLECTION, MEMBERS_COLLECTION, documents};
+use raftery_behaviour::Reason;
+use raftery_export::{COLLECTIONS, Exporter, INTERVALS_COLLECTION, MEMBERS_COLLECTION, documents};
 
 use super::{LINEAGE, MongodbServer, TestLoop, collection};
 
 const QUERIES: usize = 11;
 const QUERIES_PAGE: &str = "examples/ledger/README.md";
+const GUIDE_PAGE: &str = "docs/guides/mongodb.md";
 const SCHEMA_PAGE: &str = "docs/reference/ledger.md";
 
 fn is_updating() -> bool {
@@ -80,6 +82,8 @@ async fn the_documented_queries_return_the_documented_results() {
     expected.push_str(&format!("## {after}"));
     assert_content(QUERIES_PAGE, &expected);
 
+    assert_restarts_are_told_apart(&server).await;
+
     // The other cluster has a window with this number in the same term.
     let window = doc! { "_id.lineage": LINEAGE, "term": 2, "window": 4 };
     let intervals = collection(&server, INTERVALS_COLLECTION).await;
@@ -88,6 +92,28 @@ async fn the_documented_queries_return_the_documented_results() {
     let query = section.split("```").nth(1).unwrap();
     let gaps = results(&server, query.trim_start_matches("js").trim()).await;
     assert!(gaps[0].contains(r#""windows": 9, "last": 9"#), "{gaps:?}");
+}
+
+/// The sample has a crash, as every release records it. This adds a rollout and a crash loop to it.
+async fn assert_restarts_are_told_apart(server: &MongodbServer) {
+    let crash_loop = Reason::CrashLoop {
+        restarts: 3,
+        within_ms: 9_000,
+    };
+    let mut row = sample::clusters()[0].rows[15].clone();
+    row.index += 1;
+    let reasons = [Reason::PlannedRestart, crash_loop, Reason::PlannedRestart];
+    let batch = std::sync::Arc::make_mut(&mut row.batch);
+    for (verdict, reason) in batch.verdicts.iter_mut().zip(reasons) {
+        verdict.reason = reason;
+    }
+    let exporter = Exporter::connect(&server.uri(), LINEAGE, None).await;
+    exporter.unwrap().export(&[row]).await.unwrap();
+    let page = std::fs::read_to_string(checkout(GUIDE_PAGE)).unwrap();
+    let (_, section) = page.split_once("## Tell a rollout from a crash").unwrap();
+    let block = |number| section.split("```").nth(number).unwrap();
+    let found = results(server, block(1).trim_start_matches("js").trim()).await;
+    assert_eq!(found.join("\n"), block(3).trim_start_matches("json").trim());
 }
 
 /// Lets the export name the members of the sample, and returns their documents for mongoimport.

@@ -113,7 +113,7 @@ async fn serve(mut stream: TcpStream, fault: &Fault, inserts: &Inserts) -> std::
             _ if is_hello => hello(),
             (Fault::InsertResponse(response), "insert") => response.clone(),
             (_, "insert") => doc! { "ok": 1.0, "n": documents(&message[12..]) },
-            (_, "listIndexes") => {
+            (_, "listIndexes" | "find") => {
                 doc! { "ok": 1.0, "cursor": { "id": 0_i64, "ns": "raftery.rewards", "firstBatch": [] } }
             }
             _ => doc! { "ok": 1.0 },

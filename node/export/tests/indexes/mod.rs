@@ -35,12 +35,12 @@ async fn assert_indexes(server: &MongodbServer, on_time: &str) {
     let mut names = Vec::new();
     for _ in 0..600 {
         names = rewards.list_index_names().await.unwrap();
-        if names.len() == 4 && names.iter().any(|name| name == on_time) {
+        if names.len() == 5 && names.iter().any(|name| name == on_time) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("expected {on_time} among four, got {names:?}");
+    panic!("expected {on_time} among five, got {names:?}");
 }
 
 #[tokio::test]

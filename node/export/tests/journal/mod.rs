@@ -21,6 +21,7 @@ async fn paused_server() -> MongodbServer {
     export.source.append(0, 3);
     export.until_exported(2).await;
     export.is_leading.send_replace(false);
+    super::backdate_export(&server).await;
     let pause = doc! { "configureFailPoint": FAIL_POINT, "mode": "alwaysOn" };
     run(&server, "admin", pause).await;
     let paused = doc! { "waitForFailPoint": FAIL_POINT, "timesEntered": 1, "maxTimeMS": 60_000 };

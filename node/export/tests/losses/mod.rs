@@ -28,7 +28,8 @@ async fn dropped_collections_are_restored_with_their_indexes() {
     for name in COLLECTIONS {
         let collection = collection(&server, name).await;
         let indexes = collection.list_index_names().await.unwrap();
-        assert_eq!(indexes.len(), 4, "{name}: {indexes:?}");
+        let expected = 4 + usize::from(name == REWARDS_COLLECTION);
+        assert_eq!(indexes.len(), expected, "{name}: {indexes:?}");
     }
     let scorings = collection(&server, SCORINGS_COLLECTION).await;
     assert_eq!(scorings.count_documents(doc! {}).await.unwrap(), 1);
@@ -55,6 +56,26 @@ async fn the_next_leader_completes_a_restored_backup() {
     export.source.append(900, 901);
     export.until_exported(900).await;
     assert_stored_once(&server, 901).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn holes_between_the_samples_are_filled() {
+    let server = MongodbServer::start().unwrap();
+    let mut export = TestLoop::leading(&server.uri(), |_| {});
+    let rewards = collection(&server, REWARDS_COLLECTION).await;
+    export.source.append(0, 20);
+    export.until_exported(19).await;
+    // MongoDB goes back between two exports, and no request fails.
+    let lost = doc! { "window": { "$gte": 15_i64 } };
+    rewards.delete_many(lost).await.unwrap();
+    export.source.append(20, 21);
+    export.until_exported(20).await;
+    assert_stored_once(&server, 21).await;
+    // Only the sweep finds this one.
+    rewards.delete_one(doc! { "window": 7_i64 }).await.unwrap();
+    export.check_and_export(21).await;
+    assert_stored_once(&server, 22).await;
 }
 
 #[tokio::test]

@@ -97,6 +97,7 @@ async fn names_outlive_the_retention_and_lost_ones_return() {
     export.source.set_roster(roster);
     export.source.append(0, 3);
     export.until_exported(2).await;
+    super::backdate_export(&server).await;
     export.lead_again().await;
     let fresh = |window| without_leaver(rows_of_age(window, window + 1, Duration::ZERO));
     export.source.append_rows(fresh(3));
@@ -237,4 +238,57 @@ async fn stored_verdicts_of_every_reason_are_read_back() {
         assert!(read.iter().all(|row| row.batch.verdicts.len() == 1));
         assert_eq!(read[0].batch.scoring, batch(0).scoring);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs MongoDB; `make test` runs it"]
+async fn other_lineages_add_nothing_to_the_cost_of_reads() {
+    let server = MongodbServer::start().unwrap();
+    let mut export = TestLoop::leading(&server.uri(), |_| {});
+    export.source.set_roster(both());
+    export.source.append(1_000, 1_100);
+    export.until_exported(1_099).await;
+    export.is_leading.send_replace(false);
+    let archive = Archive::connect(&server.uri(), LINEAGE).await.unwrap();
+    let client = Client::with_uri_str(server.uri()).await.unwrap();
+    let examined = async || {
+        let admin = client.database("admin");
+        let status = admin.run_command(doc! { "serverStatus": 1 }).await.unwrap();
+        let metrics = status.get_document("metrics").unwrap();
+        let figures = metrics.get_document("queryExecutor").unwrap();
+        ["scanned", "scannedObjects"].map(|name| figures.get_i64(name).unwrap())
+    };
+    let mut costs = Vec::new();
+    // These have the same members and terms, before, during and after the time of this lineage.
+    for windows in [1, 2_100] {
+        for (number, lineage) in [(1, "0000000000000001"), (2, OTHER_LINEAGE)] {
+            let exporter = super::Exporter::connect(&server.uri(), lineage, None).await;
+            let mut rows = rows(0, windows);
+            for row in &mut rows {
+                row.chain = row.chain.after(number, &row.batch);
+            }
+            exporter.unwrap().export(&rows).await.unwrap();
+        }
+        let members = collection(&server, MEMBERS_COLLECTION).await;
+        members.delete_many(doc! {}).await.unwrap();
+        let start = examined().await;
+        for members in [&[][..], &[LEAVES]] {
+            let read = archive.history(members, 0..u64::MAX, 1_110, 1_000).await;
+            assert_eq!(read.unwrap().len(), 100);
+        }
+        let until = batch(1_100).at_unix_ms;
+        assert_eq!(archive.verdicts_between(0..until).await.unwrap().len(), 200);
+        let end = examined().await;
+        costs.push([end[0] - start[0], end[1] - start[1]]);
+    }
+    assert_eq!(costs[0], costs[1]);
+    assert!(costs[1][1] < 520, "{costs:?} for 500 documents");
+
+    run(&server, "raftery", doc! { "profile": 2 }).await;
+    export.check_and_export(1_100).await;
+    assert_eq!(stored(&server).await[0], "shop node-0 1000..");
+    let profile = collection(&server, "system.profile").await;
+    let costly =
+        doc! { "$or": [{ "keysExamined": { "$gt": 210 } }, { "docsExamined": { "$gt": 210 } }] };
+    assert_eq!(profile.find_one(costly).await.unwrap(), None);
 }

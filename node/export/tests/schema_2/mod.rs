@@ -87,6 +87,7 @@ async fn the_export_continues_and_restores_old_documents_unchanged() {
             .await
             .unwrap();
         let mut names = collection.list_index_names().await.unwrap();
+        names.retain(|name| name != "history");
         names.sort();
         assert_eq!(names, ["_id_", "at", "member", "window"], "{name}");
         collection.delete_many(doc! { "schema": 2 }).await.unwrap();
@@ -124,6 +125,7 @@ async fn an_old_duplicate_counts_only_if_its_hash_matches() {
 async fn old_documents_expire_and_count_as_expired() {
     let server = server_with_sample().await;
     let mut export = continue_export(&server, Some(Duration::from_secs(60))).await;
+    super::backdate_export(&server).await;
     export.lead_again().await;
     export_new_batch(&mut export, 1_001).await;
     let (lineage, rows) = ledger();

@@ -12,6 +12,9 @@ async fn reads_go_to_the_primary_whatever_the_uri_prefers() {
     let server = MongodbServer::start_in(tempfile::tempdir().unwrap(), &["--replSet=set"]).unwrap();
     let host = server.address().to_string();
     let config = doc! { "_id": "set", "members": [{ "_id": 0, "host": &host }] };
+    let direct = Archive::connect(&server.uri(), LINEAGE).await.unwrap();
+    let error = direct.expiry(REWARDS_COLLECTION).await.unwrap_err();
+    assert!(error.to_string().contains("not the primary"), "{error}");
     run(&server, "admin", doc! { "replSetInitiate": config }).await;
     let uri = format!("mongodb://{host}/?replicaSet=set");
     let export = async || {
@@ -21,6 +24,13 @@ async fn reads_go_to_the_primary_whatever_the_uri_prefers() {
     wait::until("there is a primary", TIMEOUT, export)
         .await
         .unwrap();
+
+    let mistyped = Exporter::connect(&format!("{uri}2"), LINEAGE, None).await;
+    let error = mistyped.unwrap_err().to_string();
+    assert!(
+        error.contains("belongs to the replica set set2;"),
+        "{error}"
+    );
 
     // There is no secondary, so a read that follows this preference fails.
     let uri = format!("{uri}&readPreference=secondary&maxStalenessSeconds=90");

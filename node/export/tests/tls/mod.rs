@@ -99,10 +99,7 @@ async fn a_private_authority_and_a_client_certificate_work_together() {
     let error = Exporter::connect(&format!("{base}&tls=true"), LINEAGE, None)
         .await
         .unwrap_err();
-    assert!(
-        error.to_string().contains("TLS certificate is not trusted"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("UnknownIssuer"), "{error}");
     let without = format!("{base}&tls=true&tlsCAFile={ca}");
     Exporter::connect(&without, LINEAGE, None)
         .await

@@ -82,7 +82,14 @@ fn is_soak() -> bool {
 
 /// Appends a step of batches. Returns the status once they are exported or the export pauses.
 async fn feed(export: &mut TestLoop, from: u64) -> ExportStatus {
-    export.source.append(from, from + STEP);
+    let mut rows = rows(from, from + STEP);
+    for row in &mut rows {
+        let batch = std::sync::Arc::make_mut(&mut row.batch);
+        // The last hour is never dropped. Dates must not matter, so most are from the future.
+        batch.window_ms = 60_000;
+        batch.at_unix_ms *= if row.index % STEP == 0 { 1 } else { 2 };
+    }
+    export.source.append_rows(rows);
     let is_done =
         |status: &ExportStatus| status.exported_index >= 9 + from + STEP || is_paused(status);
     export.until("the export", is_done).await;
@@ -155,7 +162,8 @@ async fn an_interrupted_drop_is_finished() {
     export.lead_again().await;
     export.source.append(STEP, STEP + 232);
     export.until_exported(STEP + 231).await;
-    assert!(setup.assert_dropped(STEP + 232).await >= 232);
+    let dropped = setup.assert_dropped(STEP + 232).await;
+    assert!((232..STEP - 60).contains(&dropped), "{dropped}");
     setup.assert_others_are_kept().await;
 }
 

@@ -64,6 +64,11 @@ impl PeerReports {
         heard.clocks.steady_time(stamp, me, now_ms)
     }
 
+    /// Returns the time on a peer's wall clock, if that was read lately. This member's wall clock has no part in it.
+    pub(crate) fn wall_clock_ms(&self, peer: MemberId) -> Option<u64> {
+        self.heard().clocks.wall_time(peer, Self::steady_ms())
+    }
+
     pub(crate) fn older_peer_heard_ms(&self) -> Option<u64> {
         self.heard().older_peer_ms
     }
@@ -115,6 +120,8 @@ mod tests {
         ] {
             assert!(reports.steady_ms_of_stamp(me, stamp) > began_ms - HOUR_MS / 2);
         }
+        let peer_ms = reports.wall_clock_ms(peer).unwrap();
+        assert!((wall_ms - HOUR_MS..wall_ms - HOUR_MS / 2).contains(&peer_ms));
         assert_eq!(reports.older_peer_heard_ms(), None);
         reports.on_answer(peer, &PeerNotice::default(), Duration::ZERO);
         assert!(reports.older_peer_heard_ms() >= Some(began_ms));

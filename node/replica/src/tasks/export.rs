@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use raftery_behaviour::MemberId;
 use raftery_export::{
-    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, ReadError, Roster,
+    BatchSource, Batches, CursorError, ExportSettings, ExportStatus, OtherClock, ReadError, Roster,
     export_on_own_thread,
 };
 use raftery_fs::RealFs;
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
+use crate::clock;
 use crate::data::state_lock::{self, StateLock, read_rows};
 use crate::requests::proposer::Proposer;
 
@@ -50,9 +51,12 @@ struct AppliedLedger {
     state: Arc<StateLock>,
     applied: watch::Receiver<LogIndex>,
     proposer: Arc<Proposer>,
+    me: raftery_raft::MemberId,
     cluster_name: Option<String>,
     /// The first index of the gap that was last logged; 0 if none was.
     logged_gap: AtomicU64,
+    /// The wall clock minus the steady clock when this member started.
+    boot_unix_ms: u64,
 }
 
 impl AppliedLedger {
@@ -94,11 +98,15 @@ impl BatchSource for AppliedLedger {
                 let ledger = &state.cluster.ledger;
                 self.log_gap(ledger);
                 let rows = ledger.batches_after(ledger.exported_index(), max);
-                (ledger.pending() > 0).then(|| (state.locate(rows), ledger.pending()))
+                let located = || [ledger.last_exported(), rows].map(|it| state.locate(it));
+                (ledger.pending() > 0).then(|| (located(), ledger.pending()))
             };
-            if let Some((rows, pending)) = next {
-                let rows = read_ledger_rows(rows).await?;
-                return Ok(Batches { rows, pending });
+            if let Some(([previous, rows], pending)) = next {
+                return Ok(Batches {
+                    previous: read_ledger_rows(previous).await?.pop(),
+                    rows: read_ledger_rows(rows).await?,
+                    pending,
+                });
             }
             if applied.changed().await.is_err() {
                 // The node is stopping and will cancel this task.
@@ -123,6 +131,27 @@ impl BatchSource for AppliedLedger {
     async fn exported_after(&self, index: u64, max: usize) -> Result<Vec<LedgerRow>, ReadError> {
         let rows = self.locate_rows(|ledger| ledger.exported_after(index, max));
         read_ledger_rows(rows.await).await
+    }
+
+    async fn other_clocks(&self) -> Vec<OtherClock> {
+        let cluster = &state_lock::lock_for_reading(&self.state).await.cluster;
+        let (membership, me) = (&cluster.membership, self.me);
+        let peers = membership
+            .members()
+            .filter(|id| *id != me)
+            .filter_map(|id| {
+                let unix_ms = self.proposer.shared.peers.wall_clock_ms(id)?;
+                Some((format!("that of member {id}"), unix_ms.cast_signed()))
+            });
+        let mut clocks = Vec::from_iter(peers);
+        // A sole voter has no witness but its steady clock.
+        let voters = membership.members().filter(|id| membership.is_voter(*id));
+        if voters.count() == 1 {
+            let name = "its own earlier readings, which count until the member restarts";
+            let unix_ms = self.boot_unix_ms.wrapping_add(clock::now_ms());
+            clocks.push((name.to_owned(), unix_ms.cast_signed()));
+        }
+        clocks
     }
 
     async fn roster(&self) -> Option<Roster> {
@@ -156,8 +185,10 @@ pub(crate) fn start(
         state,
         applied,
         proposer,
+        me: raft.borrow().id,
         cluster_name,
         logged_gap: AtomicU64::new(0),
+        boot_unix_ms: clock::wall_clock_ms().wrapping_sub(clock::now_ms()),
     };
     let (leads, is_leading) = watch::channel(false);
     let (export, status) = export_on_own_thread(settings, source, is_leading);

@@ -14,6 +14,9 @@ pub(super) const READING_ERROR_MAX_MS: u64 = 1_000;
 /// The most periods that are remembered of one clock.
 const PERIODS_MAX: usize = 4;
 
+/// A clock counts as known for this long after its latest reading.
+const READING_AGE_MAX_MS: u64 = 60_000;
+
 /// The periods of each member's wall clock, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(BTreeMap<MemberId, Vec<Period>>);
@@ -49,6 +52,13 @@ impl Clocks {
             steady_ms,
             ended_ms: None,
         });
+    }
+
+    /// Returns what the wall clock of `member` shows at the steady time `now_ms`, if it is known.
+    pub(super) fn wall_time(&self, member: MemberId, now_ms: u64) -> Option<u64> {
+        let latest = self.0.get(&member)?.last()?;
+        let age_ms = now_ms.saturating_sub(latest.steady_ms);
+        (age_ms <= READING_AGE_MAX_MS).then(|| latest.wall_ms.saturating_add(age_ms))
     }
 
     /// Returns the steady time at which a stamp was made; in doubt the latest that is possible. The clock of `me`
