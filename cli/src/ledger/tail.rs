@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use raftery_diagnosis::describe_reason;
 use raftery_ledger::RowJson;
 
-use super::display_name;
 use super::verdicts::{History, Selection, time_range};
 use crate::args::{LedgerTailArgs, Output};
 use crate::output;
@@ -156,15 +156,19 @@ fn format_line(cells: [&str; 7]) -> String {
 fn format_verdicts(history: &History<'_>, row: &RowJson) -> String {
     let mut lines = String::new();
     for verdict in &row.verdicts {
-        let member = history.member(verdict.member);
+        // A newer node may give a reason that has no sentence here.
+        let details = verdict.verdict().map_or_else(
+            |_| output::format_details(verdict),
+            |it| describe_reason(&it.reason, |id| history.name(id)),
+        );
         lines.push_str(&format_line([
             &output::format_date(row.at_unix_ms),
             &row.index.to_string(),
             &format!("{}/{}", row.term, row.window),
-            &member.map_or_else(|| verdict.member.to_string(), display_name),
+            &history.name(verdict.member),
             &format!("{:+}", verdict.points),
             &verdict.reason,
-            &output::format_details(verdict),
+            &details,
         ]));
         lines.push('\n');
     }

@@ -111,6 +111,11 @@ impl<'a> History<'a> {
         self.known().find(|member| member.id == id)
     }
 
+    /// Returns a member's name, or its ID if the name is unknown.
+    pub(super) fn name(&self, id: MemberId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), display_name)
+    }
+
     pub(super) fn has_archive(&self) -> bool {
         self.archive.is_some()
     }

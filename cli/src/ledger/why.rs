@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use raftery_behaviour::{MemberId, Scoring, share_kept};
+use raftery_diagnosis::describe_reason;
 use raftery_ledger::{
     Ledger, LedgerRow, MemberJson, RETAINED_BATCHES_MAX, StandingJson, VerdictJson,
 };
 use serde::{Serialize, Serializer};
 
+use super::display_name;
 use super::verdicts::{History, Selection, time_range};
-use super::{display_name, evidence};
 use crate::args::{LedgerWhyArgs, Output};
 use crate::node::Node;
 use crate::output;
@@ -36,6 +37,11 @@ struct Explanation {
 #[derive(Debug, Default, PartialEq, Serialize)]
 struct ReasonSum {
     reason: String,
+    /// The time and the details of the newest verdict. A cause without points shows in nothing else.
+    #[serde(skip)]
+    at_unix_ms: u64,
+    #[serde(skip)]
+    evidence: String,
     windows: u64,
     /// The sum of the points when they were given.
     points: i64,
@@ -118,7 +124,7 @@ pub(super) async fn run(node: &Node, output: Output, args: LedgerWhyArgs) -> Res
             "; to search MongoDB, add --mongodb-uri-file"
         }
     );
-    let mut explanation = explain_score(member, &rows, &page.scoring);
+    let mut explanation = explain_score(member, &rows, &page.scoring, |id| history.name(id));
     explanation.is_former = current.is_none();
     explanation.verdicts.truncate(args.limit);
     output::print(output, &explanation, format_explanation)
@@ -135,7 +141,12 @@ fn replay(id: MemberId, rows: &[LedgerRow], scoring: &Scoring) -> Option<Standin
 
 /// Explains the score of a member. Goes through the rows backwards: each window in which the member
 /// was judged reduces the weight of all earlier points.
-fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> Explanation {
+fn explain_score(
+    member: MemberJson,
+    rows: &[LedgerRow],
+    scoring: &Scoring,
+    name: impl Fn(MemberId) -> String,
+) -> Explanation {
     let scoring_by_row = scoring_by_row(rows, scoring);
     // How much of a point from the current row is left in the member's score, from 0 to 1.
     let mut weight = 1.0;
@@ -157,10 +168,13 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
         judged += 1;
         for verdict in verdicts {
             let points_now = f64::from(verdict.points) * weight;
+            let evidence = describe_reason(&verdict.reason, &name);
             let sum = sums
                 .entry(verdict.reason.name())
                 .or_insert_with(|| ReasonSum {
                     reason: verdict.reason.name().to_owned(),
+                    at_unix_ms: row.batch.at_unix_ms,
+                    evidence: evidence.clone(),
                     ..ReasonSum::default()
                 });
             sum.windows += 1;
@@ -171,6 +185,7 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
                 last + 1 == judged
                     && streak.newest.reason == page.reason
                     && streak.newest.points == page.points
+                    && streak.newest.details.get("peer") == page.details.get("peer")
             });
             if let Some((last, streak)) = same_streak {
                 *last = judged;
@@ -179,7 +194,7 @@ fn explain_score(member: MemberJson, rows: &[LedgerRow], scoring: &Scoring) -> E
             } else {
                 let streak = VerdictStreak {
                     newest: page,
-                    evidence: evidence::describe(&verdict.reason),
+                    evidence,
                     index: row.index,
                     at_unix_ms: row.batch.at_unix_ms,
                     windows: 1,
@@ -234,6 +249,8 @@ fn format_explanation(explanation: &Explanation) -> String {
             sum.windows.to_string(),
             format!("{:+}", sum.points),
             format!("{:+.1}", sum.points_now),
+            output::format_date(sum.at_unix_ms),
+            sum.evidence.clone(),
         ]
     });
     let streaks = explanation.verdicts.iter().map(|streak| {
@@ -254,7 +271,17 @@ fn format_explanation(explanation: &Explanation) -> String {
         standing.slow,
         explanation.explained,
         explanation.rest,
-        output::format_table(&["REASON", "WINDOWS", "POINTS", "POINTS NOW"], reasons),
+        output::format_table(
+            &[
+                "REASON",
+                "WINDOWS",
+                "POINTS",
+                "POINTS NOW",
+                "LAST AT",
+                "DETAILS"
+            ],
+            reasons
+        ),
         output::format_table(
             &[
                 "AT",
@@ -321,7 +348,7 @@ mod tests {
         let block = |number| blocks.get(&number).cloned().ok_or(number);
         let rows = ledger.rows(0, 1_000).load(block).unwrap();
         let rows = rows.decode().unwrap().rows;
-        let explanation = explain_score(member, &rows, &scoring);
+        let explanation = explain_score(member, &rows, &scoring, |id| id.to_string());
         assert!(explanation.rest.abs() < 2.0, "{}", explanation.rest);
         assert_eq!(explanation.reasons[0].reason, "acknowledged_in_time");
         let streaks: Vec<_> = explanation
@@ -344,6 +371,38 @@ mod tests {
         let json = serde_json::to_value(repaired).unwrap();
         assert_eq!(json["details"], serde_json::json!({"times": 1}));
         assert!(json.get("evidence").is_none(), "{json}");
+    }
+
+    #[test]
+    fn a_cause_without_points_is_shown_with_its_peer() {
+        let row = |window| {
+            let down = |peer| {
+                (
+                    0,
+                    Reason::LinkDown {
+                        peer: MemberId(peer),
+                    },
+                )
+            };
+            let verdicts = [(1, Reason::Led), down(2 + window / 2)];
+            LedgerRow {
+                index: 1 + window,
+                chain: raftery_ledger::ChainHash::default(),
+                batch: Arc::new(batch(window, &verdicts)),
+            }
+        };
+        let (rows, scoring) = (Vec::from_iter((0..3).map(row)), Scoring::default());
+        let member = MemberJson {
+            id: MEMBER,
+            name: "node-1".to_owned(),
+            standing: replay(MEMBER, &rows, &scoring),
+        };
+        let mut explanation = explain_score(member, &rows, &scoring, |id| format!("node-{}", id.0));
+        let windows = explanation.verdicts.iter().map(|streak| streak.windows);
+        assert_eq!(Vec::from_iter(windows), [3, 1, 2]);
+        explanation.verdicts.clear();
+        let shown = format_explanation(&explanation);
+        assert!(shown.contains("It and node-3 cannot reach"), "{shown}");
     }
 
     #[test]
