@@ -184,6 +184,7 @@ async fn run_node(
             let finish_requests = async {
                 stop.await;
                 info!("shutting down: transferring leadership and finishing requests");
+                handle.membership().announce_stop();
                 handle.membership().hand_over_leadership().await;
                 client_port.stop().await;
             };

@@ -341,6 +341,8 @@ pub fn start(
     }
     if me.boot.number == 1 {
         driver.on_first_start();
+    } else if boots::follows_planned_stop(&config.data_dir, me.boot) {
+        driver.on_planned_restart();
     }
     for input in Input::at_start(leaderships, divergence, me.boot.number > 1).chain(volume_inputs) {
         driver.step(clock::now(), input);

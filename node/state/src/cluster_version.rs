@@ -47,6 +47,8 @@ impl ClusterVersion {
     pub const STORES_SOURCE_URLS: Self = Self(11);
     /// From this version on, the signature of a simple token depends on its user's password hash.
     pub const BINDS_TOKENS: Self = Self(11);
+    /// From this version on, the ledger has the reasons of scoring rules 3.
+    pub const NAMES_CAUSES: Self = Self(11);
     /// The highest version that this build supports.
     pub const HIGHEST: Self = Self(11);
 }

@@ -27,7 +27,7 @@ use crate::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE, VOLUME_RECORD_FILE};
 
 const UNFINISHED_DIR: &str = "set-aside.new";
 /// The files of one member, besides its log. Certificates and the reserved space serve the next member too.
-const OWN_NAMES: [&str; 16] = [
+const OWN_NAMES: [&str; 17] = [
     "store",
     RETIRED_DIR,
     RECORD_FILE,
@@ -39,6 +39,7 @@ const OWN_NAMES: [&str; 16] = [
     "founding",
     "start-key",
     "peer-boots",
+    super::boots::PLANNED_STOP_FILE,
     "recovery",
     "last-recovery",
     "etcd-seen",

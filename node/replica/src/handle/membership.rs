@@ -18,7 +18,9 @@ use self::additions::check_addition;
 use super::MemberChanges;
 use super::forward::forward;
 use crate::clock;
+use crate::data::boots;
 use crate::error::RequestError;
+use crate::requests::DriverInput;
 use crate::running::RunningMember;
 use crate::tasks::driver::Input;
 use crate::transport::membership_codec;
@@ -309,6 +311,17 @@ impl MemberChanges<'_> {
         tokio::time::timeout(running.request_timeout, transferred)
             .await
             .unwrap_or(Err(RequestError::TimedOut))
+    }
+
+    /// Tells the other members and the next process that this one stops as it was asked to.
+    pub fn announce_stop(&self) {
+        if let Ok(running) = self.running() {
+            let _ = running.driver.inputs.send(DriverInput::Stopping.into());
+            let (dir, boot) = (self.shared.config.data_dir.clone(), running.me.boot);
+            drop(tokio::task::spawn_blocking(move || {
+                boots::note_planned_stop(&dir, boot)
+            }));
+        }
     }
 
     /// Transfers leadership before this node stops, so that clients don't have to wait for an election.

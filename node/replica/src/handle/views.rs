@@ -198,6 +198,25 @@ impl StatusView<'_> {
             .round_trip(member)
     }
 
+    /// Returns why this member cannot connect to another one, while that lasts.
+    #[must_use]
+    pub fn connection_failure(
+        &self,
+        member: MemberId,
+    ) -> Option<crate::transport::ConnectionFailure> {
+        self.running_cell()
+            .get()?
+            .peer_streams
+            .links
+            .failure(member)
+    }
+
+    /// Returns how far the wall clock of another member is ahead of this one's, if it has just answered a ping.
+    #[must_use]
+    pub fn clock_offset_ms(&self, member: MemberId) -> Option<i64> {
+        (self.running_cell().get()?.peer_streams.links).clock_offset_ms(member)
+    }
+
     /// Returns true while the connection to another member is open.
     #[must_use]
     pub fn is_connected_to(&self, member: MemberId) -> bool {
@@ -264,6 +283,26 @@ impl StatusView<'_> {
             oldest_index,
             exported_index,
         })
+    }
+
+    /// Returns the newest `limit` rows of the ledger after a Raft index, the oldest first.
+    ///
+    /// # Errors
+    /// If the rows can't be read from the disk.
+    pub async fn newest_ledger_rows(
+        &self,
+        after_index: u64,
+        limit: usize,
+    ) -> Result<Vec<LedgerRow>, StateError> {
+        let Some(running) = self.running_cell().get() else {
+            return Ok(Vec::new());
+        };
+        let rows = {
+            let state = running.read_state().await;
+            let ledger = &state.cluster.ledger;
+            state.locate(ledger.last_rows(limit.min(ledger.count_after(after_index))))
+        };
+        Ok(read_rows(rows).await?.rows)
     }
 
     /// Returns at most `limit` batches of the ledger in their JSON form; `None` if the node has no
