@@ -72,7 +72,7 @@ pub(crate) use self::snapshot::{SnapshotCommand, SnapshotSaveArgs, SnapshotStatu
 pub(crate) use self::status::{Failure, StatusArgs};
 pub(crate) use self::subject::DirectArgs;
 pub(crate) use self::target::TargetArgs;
-pub(crate) use self::values::Output;
+pub(crate) use crate::output::Output;
 
 const HELP_EXAMPLES: &str = "\
 Examples:

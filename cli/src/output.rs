@@ -17,7 +17,14 @@ use serde_json::Value;
 use textwrap::core::{Word, display_width};
 use textwrap::wrap_algorithms::wrap_first_fit;
 
-use crate::args::Output;
+/// Output format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Output {
+    #[value(alias = "simple")]
+    Table,
+    Json,
+    Yaml,
+}
 
 /// Prints a value in the requested format. `table` formats it as a table.
 pub(crate) fn print<T: Serialize>(

@@ -45,6 +45,19 @@ pub(crate) enum AfterStop {
     StartAgain,
 }
 
+/// Reports the harmful overrides that are in use as a fault in the member's status.
+fn report_overrides(handle: &Handle) {
+    let config = handle.config();
+    let used = (config.kept_overrides.iter()).chain(&config.harmful_overrides);
+    let texts = Vec::from_iter(used.map(|it| format!("{it}.")));
+    if !texts.is_empty() {
+        handle.view().raise_notice(
+            "the configuration file is overridden unsafely",
+            texts.join(" "),
+        );
+    }
+}
+
 /// Runs a node until `shutdown` is cancelled, the operator asks for a recovery, or the node fails.
 pub(crate) async fn run(
     config: NodeConfig,
@@ -111,7 +124,7 @@ async fn run_node(
     let metrics = Arc::new(Metrics::new());
     let (assignments, mut assignments_in) = mpsc::channel(1);
     let handle = Handle::new(config.clone(), incarnation, metrics, assignments);
-    kept_overrides::report(&handle);
+    report_overrides(&handle);
     let announcing = tls.clone().announce_regularly(handle.clone());
     let _announcing = AbortOnDropHandle::new(tokio::spawn(announcing));
     let following = tls.clone().follow_members(handle.clone());

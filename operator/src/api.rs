@@ -26,6 +26,7 @@ mod metadata;
 mod monitoring;
 mod network;
 mod notes;
+mod opaque;
 mod options;
 mod patterns;
 mod pod_template;

@@ -2,19 +2,12 @@
 
 use std::convert::Infallible;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+
+pub(super) use crate::output::Output;
 
 /// Nodes accept no greater bump.
 const REVISION_COUNT_MAX: u64 = 1 << 50;
-
-/// Output format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
-    #[value(alias = "simple")]
-    Table,
-    Json,
-    Yaml,
-}
 
 // The format flags of the commands that also have `--json`. Only some of them can add `-o`.
 #[derive(Debug, Clone, Copy, Args)]

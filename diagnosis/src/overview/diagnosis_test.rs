@@ -325,8 +325,10 @@ fn the_table_has_each_alert() {
 
 #[test]
 fn a_healthy_cluster_has_no_warning() {
-    let harmless: [fn(&mut MemberResponse); 6] = [
+    let harmless: [fn(&mut MemberResponse); 7] = [
         |_| {},
+        // A workstation's disk, which has far more room than the quota.
+        |it| (it.volume_bytes, it.volume_free_bytes) = (250 << 30, 20 << 30),
         // One slow fsync of an idle member.
         |it| {
             (

@@ -31,6 +31,7 @@ const MEMORY_PERCENT_MAX: u64 = 90;
 /// One address may have only three quarters of the connections.
 const CONNECTIONS_PERCENT_MAX: u64 = 70;
 const VOLUME_FREE_PERCENT_MIN: u64 = 10;
+const PLENTY_BYTES_MIN: u64 = 1 << 30;
 const FULL_VOLUME_BYTES: u64 = 1 << 20;
 /// The operator and cert-manager renew a certificate when a third of its lifetime is left.
 const CERTIFICATE_LEFT_PERCENT_MIN: u64 = 20;
@@ -205,8 +206,10 @@ impl Sightings {
     }
 }
 
+/// A tenth of a large, shared volume can be more than the member will ever use.
 fn is_low_on_space(view: &MemberResponse) -> bool {
-    view.volume_free_bytes < view.volume_bytes / 100 * VOLUME_FREE_PERCENT_MIN
+    let plenty = view.quota_bytes.saturating_mul(2).max(PLENTY_BYTES_MIN);
+    view.volume_free_bytes < plenty.min(view.volume_bytes / 100 * VOLUME_FREE_PERCENT_MIN)
 }
 
 /// A member raises NOSPACE for the quota only if the data takes at least half of it.

@@ -9,7 +9,6 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::{ConfigError, ValueError};
 use crate::names::Names;
-use crate::options::Options;
 use crate::url::{split_list, write_comma_separated};
 use crate::values::{LogFormat, LogLevel};
 
@@ -27,17 +26,6 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
-    pub(crate) fn from_options(options: &Options) -> Self {
-        let outputs = options.log_outputs.clone().filter(|it| !it.0.is_empty());
-        Self {
-            level: options.log_level.unwrap_or(LogLevel::Info),
-            format: options.log_format.unwrap_or(LogFormat::Json),
-            outputs: outputs.map_or(vec![LogOutput::Stderr], |it| it.0),
-            rotation: (options.enable_log_rotation == Some(true))
-                .then(|| options.log_rotation_config_json.unwrap_or_default()),
-        }
-    }
-
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let is_file = |output: &&LogOutput| matches!(output, LogOutput::File(_));
         let files = self.outputs.iter().filter(is_file).count();
@@ -203,7 +191,8 @@ mod tests {
         let with = |outputs: &str| LogConfig {
             outputs: outputs.parse::<LogOutputs>().expect("valid").0,
             rotation: Some(LogRotation::default()),
-            ..LogConfig::from_options(&Options::default())
+            level: LogLevel::Info,
+            format: LogFormat::Json,
         };
         assert_eq!(with("stderr,/a.log").validate(), Ok(()));
         for (outputs, files) in [("stderr", 0), ("/a.log,/b.log", 2)] {

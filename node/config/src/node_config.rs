@@ -16,13 +16,13 @@ use crate::durations::TimeSpan;
 use crate::error::{ConfigError, HarmfulOverride};
 use crate::import::ImportConfig;
 use crate::listen_url::{ListenUrl, ListenUrls};
-use crate::log::LogConfig;
+use crate::log::{LogConfig, LogOutput};
 use crate::names::Names;
 use crate::options::Options;
 use crate::releases::UpgradeDelay;
 use crate::tls::TlsConfig;
 use crate::url::Urls;
-use crate::values::ShedClients;
+use crate::values::{LogFormat, LogLevel, ShedClients};
 
 const NAME_DEFAULT: &str = "default";
 const CLIENT_PORT_DEFAULT: u16 = 2379;
@@ -192,6 +192,17 @@ impl Default for NodeConfig {
     }
 }
 
+fn log_of(options: &Options) -> LogConfig {
+    let outputs = options.log_outputs.clone().filter(|it| !it.0.is_empty());
+    LogConfig {
+        level: options.log_level.unwrap_or(LogLevel::Info),
+        format: options.log_format.unwrap_or(LogFormat::Json),
+        outputs: outputs.map_or(vec![LogOutput::Stderr], |it| it.0),
+        rotation: (options.enable_log_rotation == Some(true))
+            .then(|| options.log_rotation_config_json.unwrap_or_default()),
+    }
+}
+
 /// Returns the data directory. As in etcd, the default is named after the member, in the working directory.
 pub(crate) fn data_dir_of(options: &Options) -> PathBuf {
     let name = options.name.as_deref().unwrap_or(NAME_DEFAULT);
@@ -239,7 +250,7 @@ impl NodeConfig {
             auth: AuthConfig::from_options(&options, &mut warnings)?,
             discovery: SrvDiscovery::from_options(&options, &mut warnings)?,
             start: ClusterStart::from_options(&options, &name, &peer_urls)?,
-            log: LogConfig::from_options(&options),
+            log: log_of(&options),
             name,
             data_dir: data_dir_of(&options),
             wal_dir: given_path(&options.wal_dir),

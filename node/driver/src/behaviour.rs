@@ -31,7 +31,7 @@ use raftery_state::Settings;
 
 use self::acquaintances::Acquaintances;
 use self::hand_over::HandOver;
-use self::judging::{MemberJudge, behaviour_id};
+use self::judging::MemberJudge;
 use self::lapses::Lapses;
 use self::overdue::OverduePings;
 use self::own_disk::OwnDiskMonitor;
@@ -42,6 +42,11 @@ use crate::successors::is_caught_up;
 
 /// Successors that reach a majority within about this time are equally near.
 const NEAR_MICROS: u64 = 1_000;
+
+/// Converts a Raft member ID to that of the behaviour crate.
+fn behaviour_id(id: MemberId) -> behaviour::MemberId {
+    behaviour::MemberId(id.0)
+}
 
 /// Measures and judges behaviour on one member.
 #[derive(Debug)]
@@ -152,10 +157,10 @@ impl BehaviourTracker {
     }
 
     /// Called in each turn. Returns the peers whose pings have become overdue.
-    pub(crate) fn on_turn(&mut self, now: Instant, raft: &Raft) -> Vec<MemberId> {
+    pub(crate) fn on_turn(&mut self, now: Instant, raft: &Raft, has_hung: bool) -> Vec<MemberId> {
         let interval = (raft.last_id_if_leader()).map(|_| raft.timers().heartbeat_interval);
         let disk_lag = self.own_disk.behind_majority(now, raft.commit());
-        self.lapses.on_turn(now, interval, disk_lag);
+        self.lapses.on_turn(now, interval, disk_lag, has_hung);
         self.overdue.take_overdue(now)
     }
 

@@ -77,6 +77,8 @@ pub struct Facts {
     pub first_lease_deadline_ms: Option<u64>,
     /// Whether a snapshot is arriving.
     pub is_receiving_snapshot: bool,
+    /// Whether the driver's thread has hung since the last turn, while the rest of the process ran.
+    pub has_hung: bool,
 }
 
 /// The decisions of one running member; see the documentation of this crate.
@@ -232,7 +234,7 @@ impl<C: Clients> Driver<C> {
         if self.awaited_founders.take_if(|it| it.is_empty()).is_some() {
             self.raft.shorten_listening(now);
         }
-        self.update_behaviour(now, facts.wall_clock_ms);
+        self.update_behaviour(now, facts.wall_clock_ms, facts.has_hung);
         self.advance_lease_clock(now, facts);
         self.transfer_if_disk_full(now);
         self.choose_read_shortcuts(now);

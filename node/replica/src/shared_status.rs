@@ -89,6 +89,8 @@ pub struct SharedStatus {
     /// Whether the driver doesn't run, and so can't update `availability`.
     is_hanging: AtomicBool,
     hanging_changed: Notify,
+    /// See [`raftery_driver::Facts::has_hung`].
+    pub(crate) has_hung: AtomicBool,
 
     // The receivers of snapshots.
     /// The number of snapshots that are being received.

@@ -1,18 +1,10 @@
 //! The fields that the spec no longer supports. They stay in the CRD, because the API server would
 //! otherwise prune them from stored objects, and the pods would lose their settings without a word.
 
-use schemars::{Schema, SchemaGenerator, json_schema};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::cluster::RaftClusterSpec;
 use super::scoring::ScoringSpec;
-
-/// A removed section.
-pub(super) type Opaque = Map<String, Value>;
-
-pub(super) fn opaque_schema(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
-}
 
 /// Returns what to do about each removed field that has a value. `retired_image` is the image that the
 /// cluster ran under the build e2a9e84.

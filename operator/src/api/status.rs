@@ -13,8 +13,8 @@ use serde_with::skip_serializing_none;
 
 use super::defaults::ClusterDefaults;
 use super::notes::OperatorNotes;
+use super::opaque::opaque_schema;
 use super::quotas::QuotasStatus;
-use super::removed::opaque_schema;
 
 /// Observed state of the cluster, and what the operator does next.
 #[skip_serializing_none]

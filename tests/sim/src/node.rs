@@ -97,6 +97,7 @@ impl<C: Clients> Node<C> {
             wall_clock_ms,
             first_lease_deadline_ms: self.state.cluster.leases.first_deadline_ms(),
             is_receiving_snapshot,
+            has_hung: false,
         };
         self.driver.end_turn(now, facts);
         if checks_invariants && !are_assertions_off() {

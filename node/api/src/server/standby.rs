@@ -10,7 +10,7 @@ use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all};
 use raftery_replica::availability::patience;
@@ -137,6 +137,7 @@ impl Standby {
 fn watch_driver(standby: &Weak<Standby>) {
     let (mut seen, mut silent_for) = (None, Duration::ZERO);
     loop {
+        let asleep = Instant::now();
         std::thread::sleep(CHECK_PERIOD);
         let Some(standby) = standby.upgrade() else {
             return;
@@ -146,6 +147,9 @@ fn watch_driver(standby: &Weak<Standby>) {
         if turn.is_none() || turn != seen {
             (seen, silent_for) = (turn, Duration::ZERO);
             continue;
+        }
+        if asleep.elapsed() < CHECK_PERIOD * 5 / 4 {
+            handle.note_hang();
         }
         silent_for += CHECK_PERIOD;
         if silent_for < patience(handle.config().election_timeout) {

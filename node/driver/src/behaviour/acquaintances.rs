@@ -7,7 +7,7 @@ use std::time::Duration;
 use raftery_behaviour::{Lives, Obstacle, Situation};
 use raftery_raft::{Instant, MemberId, Status};
 
-use super::judging::behaviour_id;
+use super::behaviour_id;
 use crate::highest::Highest;
 use crate::reports::micros;
 

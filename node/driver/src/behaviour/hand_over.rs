@@ -7,7 +7,7 @@ use std::time::Duration;
 use raftery_behaviour::{self as behaviour, Score, TransferPolicy};
 use raftery_raft::{Instant, MemberId, Raft, Term};
 
-use super::judging::behaviour_id;
+use super::behaviour_id;
 
 /// Writes wait for a hand-over for this time, and one election timeout more.
 const ATTEMPT_TIME: Duration = Duration::from_millis(2_500);

@@ -17,6 +17,7 @@ use raftery_raft::{
 use raftery_state::{ClusterVersion, Settings};
 
 use super::acquaintances::Acquaintances;
+use super::behaviour_id;
 use super::held::HeldWindows;
 use super::surroundings::Surroundings;
 use crate::reports::{FollowerReport, Service, VerdictNotice};
@@ -513,9 +514,4 @@ impl MemberJudge {
         let own = leading.unconfirmed_verdicts.remove(&self.me);
         own.map(|own| own.notice)
     }
-}
-
-/// Converts a Raft member ID to that of the behaviour crate.
-pub(super) fn behaviour_id(id: MemberId) -> behaviour::MemberId {
-    behaviour::MemberId(id.0)
 }

@@ -19,12 +19,13 @@ pub(super) struct Lapses {
 
 impl Lapses {
     /// Called in each turn. `heartbeat_interval` is `None` unless this member leads. `disk_lag` is the age of a
-    /// write that the other members have finished.
+    /// write that the other members have finished. Only the disk makes this thread hang while the process runs.
     pub(super) fn on_turn(
         &mut self,
         now: Instant,
         heartbeat_interval: Option<Duration>,
         disk_lag: Duration,
+        has_hung: bool,
     ) {
         let last = std::mem::replace(&mut self.last_turn, heartbeat_interval.map(|it| (now, it)));
         let Some((then, interval)) = last else {
@@ -32,12 +33,12 @@ impl Lapses {
         };
         let gap = now.since(then);
         if gap >= interval + ELECTION_TIMEOUT_MIN / 2 {
-            self.suspected = Some((
-                Lapse::Process {
-                    paused_ms: millis(gap),
-                },
-                now,
-            ));
+            let ms = millis(gap);
+            let lapse = match has_hung {
+                true => Lapse::Disk { stalled_ms: ms },
+                false => Lapse::Process { paused_ms: ms },
+            };
+            self.suspected = Some((lapse, now));
         }
         self.suspected
             .take_if(|(_, at)| now.since(*at) > EXPLAINS_FOR);
@@ -71,4 +72,21 @@ impl Lapses {
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_hangs_in_a_running_process_waits_for_the_disk() {
+        let lapse = |has_hung| {
+            let (mut lapses, ms) = (Lapses::default(), Duration::from_millis);
+            lapses.on_turn(Instant(ms(0)), Some(ms(50)), ms(0), false);
+            lapses.on_turn(Instant(ms(900)), None, ms(900), has_hung);
+            lapses.take()
+        };
+        assert_eq!(lapse(false), Some(Lapse::Process { paused_ms: 900 }));
+        assert_eq!(lapse(true), Some(Lapse::Disk { stalled_ms: 900 }));
+    }
 }

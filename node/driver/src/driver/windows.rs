@@ -84,8 +84,8 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Runs the behaviour tracker. The driver calls this each turn.
-    pub(super) fn update_behaviour(&mut self, now: Instant, wall_clock_ms: u64) {
-        for peer in self.work.behaviour.on_turn(now, &self.raft) {
+    pub(super) fn update_behaviour(&mut self, now: Instant, wall_clock_ms: u64, has_hung: bool) {
+        for peer in self.work.behaviour.on_turn(now, &self.raft, has_hung) {
             match self.work.leader {
                 Some(leader) if leader != self.work.me => {
                     if leader != peer {

@@ -11,7 +11,6 @@ use raftery_fs::{RealFs, small};
 use tracing::warn;
 
 use crate::BOOT_COUNT_FILE;
-use crate::handle::Handle;
 
 pub(super) const RECORD_FILE: &str = "kept-overrides";
 /// Stands for all settings.
@@ -50,22 +49,6 @@ fn write(dir: &Path, start: u64, keys: Vec<String>) {
     let record = [vec![start.to_string()], keys].concat().join(" ");
     if let Err(error) = small::replace(&RealFs, &dir.join(RECORD_FILE), record.as_bytes()) {
         warn!(%error, "the next start may let a flag or a variable weaken the TLS of the configuration file");
-    }
-}
-
-/// Reports the harmful overrides that are in use as a fault in the member's status.
-pub fn report(handle: &Handle) {
-    let config = handle.config();
-    let used = config
-        .kept_overrides
-        .iter()
-        .chain(&config.harmful_overrides);
-    let texts = Vec::from_iter(used.map(|it| format!("{it}.")));
-    if !texts.is_empty() {
-        handle.view().raise_notice(
-            "the configuration file is overridden unsafely",
-            texts.join(" "),
-        );
     }
 }
 

@@ -113,6 +113,13 @@ impl Handle {
         (!driver.inputs.is_closed()).then(|| driver.last_turn_ms.load(Ordering::Relaxed))
     }
 
+    /// Records that the driver's loop has not run for a while, although the process has.
+    pub fn note_hang(&self) {
+        if let Some(running) = self.running_cell().get() {
+            (running.shared.has_hung).store(true, std::sync::atomic::Ordering::Relaxed);
+        }
+    }
+
     /// Records whether the driver's loop hangs. Meanwhile the member counts as behind.
     pub fn set_hanging(&self, is_hanging: bool) {
         if let Some(running) = self.running_cell().get() {

@@ -196,6 +196,7 @@ impl DriverTask {
             wall_clock_ms: clock::wall_clock_ms(),
             first_lease_deadline_ms: shared.first_lease_deadline_ms(),
             is_receiving_snapshot: shared.is_receiving_snapshot(),
+            has_hung: shared.has_hung.swap(false, Ordering::Relaxed),
         };
         self.driver.end_turn(now, facts);
         self.execute_effects();

@@ -27,6 +27,8 @@ async fn a_rolled_back_member_names_the_backup_that_starts() -> Outcome {
     cluster.start().await?;
     let node = &mut cluster.nodes[0];
     node.client().await?.put("old", "", None).await?;
+    // `cp` fails if the member renames a file that it has listed.
+    node.freeze()?;
     copy_over(&node.data, &backup).await?;
     node.kill()?;
     node.start()?;

@@ -270,6 +270,7 @@ impl Cluster {
             wall_clock_ms: 0,
             first_lease_deadline_ms: None,
             is_receiving_snapshot: now < node.receives_snapshot_until,
+            has_hung: false,
         };
         driver.end_turn(now, facts);
         let due = now + driver.sleep_time(now);

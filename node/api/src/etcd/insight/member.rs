@@ -1,13 +1,13 @@
 //! Describes a member, and how it sees the others.
 
 use raftery_behaviour::Obstacle;
-use raftery_replica::transport::ConnectionFailure;
 use raftery_config::VERSION;
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Availability;
 use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
 use raftery_replica::handle::Handle;
+use raftery_replica::transport::ConnectionFailure;
 
 use super::recorder::{self, Recorder, shedding};
 use crate::journal::unix_ms;

@@ -89,6 +89,7 @@ fn grants(driver: &mut Driver<Nobody>, second: u64, input: Input<Nobody>) -> boo
         wall_clock_ms: 0,
         first_lease_deadline_ms: None,
         is_receiving_snapshot: false,
+        has_hung: false,
     };
     driver.step(now, input);
     driver.end_turn(now, facts);

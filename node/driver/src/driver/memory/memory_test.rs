@@ -80,6 +80,7 @@ fn commit(driver: &mut Driver<Patient>, now: &mut Instant) -> usize {
             wall_clock_ms: 0,
             first_lease_deadline_ms: None,
             is_receiving_snapshot: false,
+            has_hung: false,
         };
         let mut effects = Vec::new();
         driver.end_turn(*now, facts);
