@@ -161,6 +161,9 @@ fn a_notice_is_a_warning_with_the_name_of_its_member() {
         }));
         true
     });
-    let expected = Finding::new(Level::Warning, "m3: a fact", "Its remedy.");
+    let expected = Finding {
+        members: vec!["m3".to_owned()],
+        ..Finding::new(Level::Warning, "m3: a fact", "Its remedy.")
+    };
     assert_eq!(seen.overview().findings, [expected]);
 }

@@ -72,10 +72,13 @@ impl History {
             && (0..2).all(|end| self.count(LOSS_WINDOWS, |it| it.late_ends[end]) > 0)
     }
 
-    fn is_clean(&self) -> bool {
+    fn shows_no_loss(&self) -> bool {
         self.count(TRIAL_WINDOWS, |it| it.is_late) == 0
-            && self.count(TRIAL_WINDOWS, |it| it.is_measured) > TRIAL_WINDOWS / 2
             && self.count(HISTORY_WINDOWS, |it| it.is_lost) <= CLEAN_LATE_MAX
+    }
+
+    fn is_clean(&self) -> bool {
+        self.shows_no_loss() && self.count(TRIAL_WINDOWS, |it| it.is_measured) > TRIAL_WINDOWS / 2
     }
 }
 
@@ -238,12 +241,15 @@ impl Links {
         let is_other =
             |id: &MemberId| *id != member && self.present.contains(id) && !self.is_suspect(*id);
         let between = (self.histories.iter()).filter(|((a, b), _)| is_other(a) && is_other(b));
-        let mut between = between.map(|(_, it)| it).peekable();
+        let between = Vec::from_iter(between.map(|(_, it)| it));
         if self.lossy.contains(&member) {
             let losing = self.links_of(member).filter(|(_, it)| it.has_lost_lately());
-            return losing.count() * 2 > self.links_of(member).count() && between.peek().is_some();
+            return losing.count() * 2 > self.links_of(member).count() && !between.is_empty();
         }
-        self.is_suspect(member) && between.peek().is_some() && between.all(History::is_clean)
+        // A leader that loses packets also lacks some of the reports on the other links.
+        self.is_suspect(member)
+            && between.iter().all(|it| it.shows_no_loss())
+            && between.iter().any(|it| it.is_clean())
     }
 
     /// Returns true if most of the member's links are lossy, and none is clean.

@@ -6,7 +6,7 @@
 //! - **Worse links**: entries travel slowly, although the same load has passed quickly before. Lost packets
 //!   don't count if the other voters lose some, too.
 //! - **Packet loss** on its links alone, as [`crate::links`] finds it.
-//! - **A starved process**: it sends its heartbeats late, and answers its followers' pings late.
+//! - **A starved process**: its heartbeats or timers are late, and it answers its followers' pings late.
 
 use std::collections::BTreeMap;
 
@@ -119,7 +119,9 @@ impl Placement {
             travel_micros: self.to_majority(self.me, |to| travel_micros(of(to)?)),
             commit_micros: self.to_majority(self.me, |to| Some(of(to)?.appends?.p50_micros)),
             slow_commit_micros: self.to_majority(self.me, |to| slow_commit_micros(of(to)?)),
-            lateness_micros: around.own_lateness_micros,
+            // Heartbeats may keep in step with the periods in which a cgroup is throttled.
+            lateness_micros: (around.own_lateness_micros)
+                .max(around.of(self.me).timer_delay_micros),
         });
         if self.windows < WINDOWS as u64 {
             return None;

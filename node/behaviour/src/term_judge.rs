@@ -21,6 +21,8 @@ const STEADY_WINDOWS: usize = 10;
 /// A wrong clock is recorded in the third window, and then only once in so many, so that an idle cluster stays calm.
 const CLOCK_WINDOWS: usize = 60;
 const FIRST_CLOCK_WINDOW: usize = 3;
+/// Late timers are recorded from so many windows in a row on, even if the member responds in time.
+const STARVED_WINDOWS: usize = 4;
 
 /// A leader creates it when it is elected.
 #[derive(Debug, Clone, Default)]
@@ -35,8 +37,9 @@ pub struct TermJudge {
     reports: BTreeMap<MemberId, Report>,
     syncs: BTreeMap<MemberId, Recent<u64, STEADY_WINDOWS>>,
     links: Links,
-    /// For how many windows in a row each member has had slow links, and a wrong clock.
+    /// For how many windows in a row each member has had slow links, late timers, and a wrong clock.
     slow_links: BTreeMap<MemberId, usize>,
+    starved: BTreeMap<MemberId, usize>,
     wrong_clocks: BTreeMap<MemberId, usize>,
     /// The members that have paid for an absence in this term.
     were_absent: BTreeSet<MemberId>,
@@ -69,6 +72,7 @@ impl TermJudge {
         let found = (self.placement).on_window(seen, around, loses_packets, scoring);
         self.shedder.on_window(seen, around, limits, scoring);
         let own_micros = found.as_ref().map_or(0, |found| found.own_micros);
+        let own_micros = own_micros.max(self.shared_delay_micros(seen).unwrap_or(0));
         let late_micros = |one: &Observation| match around.is_busy(one.member, scoring) {
             true => u64::MAX,
             false => (own_micros.max(around.of(one.member).distance_micros.unwrap_or(0)))
@@ -141,6 +145,16 @@ impl TermJudge {
     #[must_use]
     pub fn shedding(&self) -> Option<(MemberId, Felt)> {
         self.shedder.chosen()
+    }
+
+    /// Returns the delay that the pings of all followers have had at this leader, if several have measured it.
+    fn shared_delay_micros(&self, seen: &[Observation]) -> Option<u64> {
+        let reports = seen.iter().filter_map(|it| it.report.as_ref());
+        let links = reports
+            .flat_map(|it| &it.links)
+            .filter(|it| it.peer == self.me);
+        let delays = Vec::from_iter(links.map(|it| it.p95_micros.saturating_sub(it.min_micros)));
+        (delays.iter().min().copied()).filter(|_| delays.len() > 1)
     }
 
     fn completed(&mut self, seen: &[Observation]) -> Vec<Observation> {
@@ -217,7 +231,7 @@ impl TermJudge {
         }
     }
 
-    /// Adds the verdicts on a member's links, its lost leadership and its clock.
+    /// Adds the verdicts on a member's links, its lost leadership, its timers and its clock.
     fn add_findings(
         &mut self,
         one: &Observation,
@@ -255,6 +269,15 @@ impl TermJudge {
             .any(|it| matches!(it.reason, Reason::Unreachable { .. }))
         {
             self.were_absent.insert(member);
+        }
+        // Heartbeats and writes may happen to reach a throttled process just when it runs.
+        let is_judged = !one.is_leader && !around.is_busy(member, scoring);
+        let starvation = around.starvation(member, scoring).filter(|_| is_judged);
+        if count_run(&mut self.starved, member, starvation.is_some()) >= STARVED_WINDOWS
+            && let (Some(reason), [only]) = (starvation, own.as_mut_slice())
+            && only.reason.is_health()
+        {
+            *only = neutral(member, reason);
         }
         if found.iter().any(|it| it.points < 0) {
             own.retain(|it| !it.reason.is_health());

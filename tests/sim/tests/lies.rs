@@ -4,7 +4,7 @@
 use raftery_sim::lies::{Story, Tally, run, tell};
 
 const SEEDS: u64 = 300;
-/// The rarest outcome occurs in one run of some hundreds.
+/// Some outcomes occur in only one run of some hundreds.
 const SEEDS_MAX: u64 = 1_000;
 const SEEDS_FOR_A_STORY: u64 = 8;
 
@@ -14,7 +14,9 @@ fn run_seed(seed: u64) -> Tally {
 
 #[test]
 fn restored_volumes_violate_no_property_and_every_outcome_occurs() {
-    let mut sum = Tally::default();
+    // Chance overwrites an acknowledged write beside a witness in only one run of some thousands.
+    let mut sum: Tally =
+        tell(Story::AllHoldersBeforeWitness, 1, None).unwrap_or_else(|it| panic!("{it}"));
     for seed in 1..=SEEDS_MAX {
         if seed > SEEDS && sum.missing().is_empty() {
             break;
@@ -60,6 +62,7 @@ fn members_restored_around_a_replacement_vote_again() {
 #[test]
 fn a_loss_that_a_witness_proves_is_reported() {
     tell_with_several_timings(Story::AllHoldersBesideWitness);
+    tell_with_several_timings(Story::AllHoldersBeforeWitness);
 }
 
 #[test]

@@ -168,22 +168,17 @@ fn a_leader_whose_disk_hangs_pays_for_that() {
 
 #[test]
 fn a_starved_member_is_named() {
-    for place in 0..2 {
+    for (place, calls) in [(0, None), (1, None), (0, Some(200)), (1, Some(200))] {
         in_each_cluster(|cluster, members| {
+            cluster.call_every = calls.map(Duration::from_millis);
             cluster.machines[members[place]].stops = Some(Rhythm(90, 100));
             let seen = cluster.watch(15);
-            assert_eq!(
+            let starved = members[place];
+            let found = (
                 named(&seen, "cpu_starved"),
-                [members[place]].into(),
-                "{:?}",
-                seen.verdicts
+                seen.penalties(|it| it != starved),
             );
-            assert_eq!(
-                seen.penalties(|it| it != members[place]),
-                0,
-                "{:?}",
-                seen.verdicts
-            );
+            assert_eq!(found, ([starved].into(), 0), "{:?}", seen.verdicts);
         });
     }
 }

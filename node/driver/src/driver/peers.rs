@@ -109,11 +109,9 @@ impl<C: Clients> Driver<C> {
     }
 
     /// Called when `peer` has answered a ping after the time `took`.
-    pub fn on_ping_answered(&mut self, peer: MemberId, took: Duration) {
+    pub fn on_ping_answered(&mut self, now: Instant, peer: MemberId, took: Duration) {
         self.announcements.on_round_trip(peer, took);
-        self.work
-            .behaviour
-            .on_ping_answered(self.work.now, peer, took);
+        self.work.behaviour.on_ping_answered(now, peer, took);
     }
 
     /// Called when a peer tells that data is still arriving. A leader that only waits for that hasn't stalled.

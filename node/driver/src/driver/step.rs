@@ -67,7 +67,7 @@ impl<C: Clients> Driver<C> {
             Input::Connected(peer, start, log_end) => self.on_connected(now, peer, start, log_end),
             Input::Disconnected(peer) => self.on_disconnected(now, peer),
             Input::ConnectionRefused(peer) => self.on_connection_refused(now, peer),
-            Input::PingAnswered(peer, took) => self.on_ping_answered(peer, took),
+            Input::PingAnswered(peer, took) => self.on_ping_answered(now, peer, took),
             Input::Obstacle(peer, it) => self.work.behaviour.peers().of(peer).obstacle = it,
             Input::PeerClock(peer, offset_ms) => {
                 self.work.behaviour.peers().of(peer).clock_offset_ms = Some(offset_ms);

@@ -62,7 +62,7 @@ fn row(reason: &Reason) -> String {
         Reason::HeartbeatsMissed { .. } => (share(points.missed), "The follower missed some heartbeats. The penalty is proportional to their share."),
         Reason::Unreachable { .. } => (penalty(points.unreachable), "The leader received nothing from the member for an election timeout."),
         Reason::JudgedByFollowers { .. } => (share(points.judged), "The member is a former leader, and the verdict records how often its followers found it slow."),
-        Reason::Restarted { .. } => (penalty(points.restarted), "The member reconnected as a new process."),
+        Reason::Restarted { .. } => (penalty(points.restarted), "The member reconnected as a new process, without having announced its stop."),
         Reason::SnapshotNeeded { .. } => (penalty(points.snapshot), "The member needed log entries that the leader no longer had."),
         Reason::Campaigned { .. } => (penalty(points.campaigned), "The member started elections although the cluster had a leader."),
         Reason::DiskFull { .. } => (penalty(points.full), "The member's disk became full."),

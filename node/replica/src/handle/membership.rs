@@ -319,7 +319,7 @@ impl MemberChanges<'_> {
             let _ = running.driver.inputs.send(DriverInput::Stopping.into());
             let (dir, boot) = (self.shared.config.data_dir.clone(), running.me.boot);
             drop(tokio::task::spawn_blocking(move || {
-                boots::note_planned_stop(&dir, boot)
+                boots::note_planned_stop(&dir, boot);
             }));
         }
     }

@@ -25,6 +25,8 @@ pub enum Story {
     BothSidesOfReplacement,
     /// Both members that have a write are restored, and the third one has seen that they had it.
     AllHoldersBesideWitness,
+    /// The same, but the two have written other entries when the third one returns.
+    AllHoldersBeforeWitness,
     /// Two of three members get copied files, and the intact one starts long after them.
     CopiesBeforeIntactMember,
 }
@@ -66,6 +68,19 @@ impl Cluster<'_> {
             Story::AllHoldersBesideWitness => {
                 self.cut(0, 2);
                 self.roll_back(&[0, 1], Restore::InPlace)?;
+                return self.recover().map(drop);
+            }
+            Story::AllHoldersBeforeWitness => {
+                self.cut(0, 2);
+                self.work_under(0)?;
+                self.isolate(2);
+                self.crash(0);
+                self.crash(1);
+                self.restore_as(&[0, 1], Restore::InPlace);
+                self.start_restored(0)?;
+                self.start_restored(1)?;
+                self.run_for(10_000, 10_001)?;
+                self.end_partitions();
                 return self.recover().map(drop);
             }
             Story::CopiesBeforeIntactMember => {

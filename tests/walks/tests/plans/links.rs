@@ -42,9 +42,6 @@ fn a_cut_link_delays_no_replacement_of_a_dead_member() {
     let mut model = Model::founded(3);
     model.cut_links = vec![(1, 2), (2, 1)];
     model.empty_disk(2);
-    let steps = steps(&mut model, 30);
-    assert!(
-        steps.starts_with("Remove") && steps.ends_with(JOIN),
-        "{steps}"
-    );
+    let expected = format!("StartReplacement Remove {JOIN}");
+    assert_eq!(steps(&mut model, 30), expected);
 }
