@@ -15,8 +15,8 @@ use super::listing::{is_numbered, names_in, unused_path};
 use super::marker::{self, RETIRED_DIR};
 use super::refusal::DataDirError;
 use super::{salvaged, set_aside};
+use crate::data::volume::wal_dir;
 use crate::error::StartError;
-use crate::start::wal_dir;
 
 /// Directories in which etcd's files are looked for, relative to `--data-dir` and to `--wal-dir`. The
 /// first two are etcd's layout. The others are where the files lie if the flag names etcd's `member`

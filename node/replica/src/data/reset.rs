@@ -22,9 +22,9 @@ use tracing::warn;
 
 use super::incarnation::{self, INCARNATION_FILE};
 use super::refusal::DataDirError;
+use crate::data::volume::wal_dir;
 use crate::error::StartError;
 use crate::reserve::make_room_to_start;
-use crate::start::wal_dir;
 
 const FLAG: &str = "--reset-data-of=";
 const MARKER_FILE: &str = "reset-in-progress";

@@ -22,7 +22,7 @@ use super::arrival::Arrival;
 use super::incarnation::INCARNATION_FILE;
 use super::listing::{has_etcd_database, is_numbered, names_in, unused_path};
 use super::marker::{RECORD_FILE, RETIRED_DIR};
-use crate::start::wal_dir;
+use crate::data::volume::wal_dir;
 use crate::{BOOT_COUNT_FILE, FORCED_LINEAGE_FILE, VOLUME_RECORD_FILE};
 
 const UNFINISHED_DIR: &str = "set-aside.new";

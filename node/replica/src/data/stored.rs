@@ -6,7 +6,7 @@ use raftery_raft::Payload;
 use raftery_state::{Change, ClusterState, State};
 use raftery_wal::{LogContents, WalIdentity};
 
-use crate::start::wal_dir;
+use crate::data::volume::wal_dir;
 
 /// What is readable of a stopped member.
 #[derive(Debug)]
