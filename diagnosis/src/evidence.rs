@@ -25,7 +25,7 @@ pub fn describe_reason(reason: &Reason, name: impl Fn(MemberId) -> String) -> St
         ),
         Reason::Unreachable { last_heard_ms } => match last_heard_ms {
             Some(ms) => format!("The leader has received nothing from it for {}", millis(ms)),
-            None => "The leader has never received a message from it".to_owned(),
+            None => "The leader has received nothing from it since its election".to_owned(),
         },
         Reason::SlowDisk {
             sync_micros,

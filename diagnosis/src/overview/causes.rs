@@ -17,7 +17,7 @@ const CRASH_RUNBOOK: &str = "Crash loop";
 const CRASH_LOOP_RESTARTS: u32 = 3;
 /// An event that is over remains a warning for so long.
 const WARNING_MS: u64 = 15_000;
-/// A planned restart is mentioned for so long.
+/// A planned restart is mentioned for so long, or until the member is penalised.
 const PLANNED_NOTE_MS: u64 = 60_000;
 
 impl Sightings {
@@ -33,7 +33,12 @@ impl Sightings {
 
     /// Returns what has happened to a member lately, and is over.
     pub(super) fn events(&self, id: u64) -> impl Iterator<Item = Finding> {
-        self.recent(id).filter_map(|(reason, seen)| {
+        let penalties = self.recent(id).filter(|(_, seen)| seen.is_penalty);
+        let penalised_ago_ms = penalties.map(|(_, seen)| seen.last_ago_ms).min();
+        let note_ms = penalised_ago_ms.map_or(PLANNED_NOTE_MS, |ms| {
+            ms.saturating_add(1).min(PLANNED_NOTE_MS)
+        });
+        self.recent(id).filter_map(move |(reason, seen)| {
             let (title, remedy, runbook) = match reason {
                 Reason::Paused { .. } => (
                     "Paused as the leader",
@@ -45,7 +50,7 @@ impl Sightings {
                     "Check its storage, and other workloads that use it.",
                     "Slow disks",
                 ),
-                Reason::PlannedRestart if seen.last_ago_ms < PLANNED_NOTE_MS => {
+                Reason::PlannedRestart if seen.last_ago_ms < note_ms => {
                     let ago = format_age(seen.last_ago_ms);
                     let text = format!("It started again {ago} ago, which cost no points.");
                     let note = Finding::new(Level::Plain, "Planned restart", text);

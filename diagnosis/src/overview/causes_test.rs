@@ -221,6 +221,20 @@ fn passing_and_harmless_events_are_no_warning() {
 }
 
 #[test]
+fn a_crash_ends_the_note_on_a_planned_restart() {
+    for (crashed_ago_ms, is_noted) in [(40_000, true), (8_000, false)] {
+        let mut cluster = Cluster::healthy(3);
+        cluster.judge(2, &Reason::PlannedRestart, 1, 30_000);
+        cluster.judge(2, &Reason::Restarted { times: 1 }, 1, crashed_ago_ms);
+        let findings = cluster.sightings().overview().findings;
+        assert_eq!(
+            findings.iter().any(|it| it.title == "m2: planned restart"),
+            is_noted
+        );
+    }
+}
+
+#[test]
 fn a_planned_stop_is_a_note_until_it_lasts() {
     for (for_ms, state, level) in [
         (9_000, "Stopped on purpose", Level::Plain),

@@ -149,6 +149,14 @@ impl Sightings {
             let finding = Finding::new(Level::Warning, "The export to MongoDB lags", text);
             findings.push(finding.with_runbook("RafteryLedgerBacklog"));
         }
+        if export.error.is_empty() && !export.warning.is_empty() {
+            let text = format!("{}.", export.warning.trim_end_matches('.'));
+            findings.push(Finding::new(
+                Level::Plain,
+                "The export to MongoDB needs attention",
+                text,
+            ));
+        }
         if export.lost > 0 {
             let text = format!(
                 "{} batches were dropped before their export. {} saves the recent ones.",

@@ -314,6 +314,19 @@ fn each_fault_is_named_with_evidence_and_a_command() {
 }
 
 #[test]
+fn a_warning_of_the_export_is_shown() {
+    let overview = diagnose(&Members(|it| {
+        it.export.as_mut().unwrap().warning = "documents expire late".to_owned()
+    }));
+    assert!(
+        overview
+            .findings
+            .iter()
+            .any(|it| it.text == "documents expire late.")
+    );
+}
+
+#[test]
 fn the_table_has_each_alert() {
     let alerts = ALERTS
         .lines()
@@ -343,7 +356,7 @@ fn a_healthy_cluster_has_no_warning() {
                 recent(it).requests,
                 recent(it).failed_requests,
                 recent(it).p99_micros,
-            ) = (2, 0, 1_000_000);
+            ) = (99, 0, 1_000_000);
         },
         // A burst that briefly waits for memory.
         |it| (recent(it).memory_refusals, recent(it).failed_requests) = (50, 0),

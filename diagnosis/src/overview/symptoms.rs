@@ -18,8 +18,8 @@ pub const SLOW_REQUEST_MICROS: u32 = 250_000;
 const SLOW_SYNC_P99_MICROS: u32 = 256_000;
 const SYNCS_FOR_P99_MIN: u32 = 100;
 const HANGING_SYNC_MICROS: u64 = 2_000_000;
-/// One slow list on an idle cluster is no symptom.
-const REQUESTS_FOR_P99_MIN: u32 = 10;
+/// The p99 of fewer requests is the slowest one, such as a list or a write that has waited for an election.
+const REQUESTS_FOR_P99_MIN: u32 = 100;
 const SLOW_QUORUM_MICROS: u64 = 100_000;
 /// A member lacks CPU time if its timers fire so late on average.
 pub const LATE_TIMER_MICROS: u32 = 20_000;

@@ -95,6 +95,7 @@ pub(super) async fn describe(
             pending: ledger.pending,
             lost: ledger.lost,
             error: ledger.error.clone().unwrap_or_default(),
+            warning: ledger.warning.clone().unwrap_or_default(),
         }),
         members: members.collect(),
         membership: membership(handle).await,
