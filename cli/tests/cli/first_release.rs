@@ -77,6 +77,19 @@ async fn old_documents_are_verified_and_no_output_has_changed() {
             assert!(new.split_whitespace().eq(old.split_whitespace()), "{new}");
             continue;
         }
+        if words == "tail" {
+            // The last column describes the details in a sentence. Their fields are compared in JSON.
+            let details = old.find("DETAILS").unwrap();
+            let row = |it: &str| {
+                (
+                    String::from_iter(it.chars().take(details)),
+                    it.len() > details,
+                )
+            };
+            assert!(new.lines().map(row).eq(old.lines().map(row)), "{new}");
+            assert!(new.contains("An acknowledgement takes 7.6 ms"), "{new}");
+            continue;
+        }
         // Parses JSON, too, which is a subset of YAML.
         let parse = |text: &str| serde_yaml::from_str::<Value>(text).unwrap();
         let is_kept = new == old || words.contains(" -o ") && extends(&parse(&new), &parse(&old));
