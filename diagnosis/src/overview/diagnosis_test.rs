@@ -316,7 +316,7 @@ fn each_fault_is_named_with_evidence_and_a_command() {
 #[test]
 fn a_warning_of_the_export_is_shown() {
     let overview = diagnose(&Members(|it| {
-        it.export.as_mut().unwrap().warning = "documents expire late".to_owned()
+        it.export.as_mut().unwrap().warning = "documents expire late".to_owned();
     }));
     assert!(
         overview
