@@ -334,6 +334,25 @@ fn retention_keeps_the_last_verified_base_before_its_start() {
 }
 
 #[test]
+fn the_last_point_before_an_outage_stays_with_its_revision() {
+    let before = "verified 5 5 @11, base 5 @10, changes 6 9 @20";
+    let points = "point 5 @15, point 9 @21, point 9 @25";
+    let after = "changes 10 14 @5000, base 14 @5010, verified 14 14 @5011, point 14 @5020";
+    let catalog = catalog(&[(FIRST, before), (FIRST, points), (FIRST, after)]);
+    let needless = names(FIRST, "point 5 @15, point 9 @21");
+    assert_eq!(expired_before(&catalog, 15), needless);
+    let last = names(FIRST, "point 9 @25")[0];
+    assert!(expired_before(&catalog, 6_000).contains(&last));
+}
+
+#[test]
+fn the_last_point_of_an_idle_time_survives_a_restart() {
+    let list = "base 5 @10, point 5 @4000, point 5 @4990, changes 6 9 @5000, point 9 @5001";
+    let expired = expired_before(&catalog(&[(FIRST, list)]), 5);
+    assert_eq!(expired, names(FIRST, "point 5 @4000"));
+}
+
+#[test]
 fn a_later_restore_of_the_same_backup_is_above_the_writes_after_an_earlier_one() {
     let catalog = catalog(&[(FIRST, "base 5 @20, point 5 @90")]);
     let raised = |second| catalog.raised_revision(at(second));

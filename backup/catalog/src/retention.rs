@@ -1,5 +1,6 @@
 //! Decides which objects are no longer needed. An object is old only if the process's clock and the store's agree.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -9,8 +10,10 @@ use crate::catalog::Catalog;
 use crate::history::{History, Object};
 use crate::name::{HistoryId, Kind, Name};
 
-/// Only the newest point matters. Older ones stay so long for readers that have just listed them.
+/// Points that nothing needs stay so long for readers that have just listed them.
 const POINTS_STAY: Duration = Duration::from_secs(600);
+/// A longer time between two objects with writes keeps its last point. A busy cluster has none.
+const QUIET_MIN: SignedDuration = SignedDuration::from_mins(1);
 /// A base has all users that were stored so long before it. Current users that go are stored again, with the
 /// present key.
 const USERS_OVERLAP: SignedDuration = SignedDuration::from_mins(10);
@@ -189,12 +192,33 @@ fn expired_within(
             }
         }
     };
-    let objects = history.objects.iter().copied().filter(is_expired).collect();
+    let needed = points_of_quiet_times(history, |it| !is_expired(it));
+    let mut objects = history.objects.clone();
+    objects.retain(|it| is_expired(it) && !needed.contains(&it.name));
     History {
         objects,
         ..History::new(history.id, history.now)
     }
     .names_to_delete()
+}
+
+/// Returns the last point of each long time without writes. If the backup was down or behind afterwards, the next
+/// write has no exact time, and only this point lets a restore to a time before it succeed.
+fn points_of_quiet_times(history: &History, stays: impl Fn(&Object) -> bool) -> BTreeSet<Name> {
+    let last_points = BTreeMap::from_iter(history.points());
+    let mut reached_at = BTreeMap::new();
+    for (revision, it) in history.data().filter(|(_, it)| stays(it)) {
+        let time = reached_at.entry(revision).or_insert(it.name.time);
+        *time = it.name.time.min(*time);
+    }
+    let point_before = |(first, _, next): (i64, i64, Object)| {
+        let (since, point) = (
+            *reached_at.get(&(first - 1))?,
+            *last_points.get(&(first - 1))?,
+        );
+        (point.time > since && next.name.time.duration_since(since) > QUIET_MIN).then_some(point)
+    };
+    history.changes().filter_map(point_before).collect()
 }
 
 fn sound_bases(history: &History, care: &Care) -> impl Iterator<Item = (i64, Object)> {
