@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes};
-use raftery_etcd_file::{EtcdFile, FileError, Lease, Record, RecordStream, Trailer};
+use raftery_etcd_file::{Buckets, EtcdFile, FileError, Lease, Record, RecordStream, Trailer};
 use raftery_proto::imports::Users;
 
 use crate::bucket::Bucket;
@@ -67,15 +67,20 @@ impl Bucket {
     ) -> Result<u64> {
         let (keys, revision) = (self.keys.clone(), name.kind.revision().unwrap_or_default());
         let seal = move |place: &Workplace| {
-            let file = EtcdFile::from_file(snapshot.try_clone()?, place.dir())?;
-            let survey = Survey::of(place, file.records().map(|it| Ok(it?)), revision, i64::MAX)?;
+            let file = EtcdFile::from_file(snapshot.try_clone()?, &place.dir)?;
+            let survey = Survey::of(
+                place,
+                file.records().map(|it| Ok(it?)),
+                || Ok(revision),
+                i64::MAX,
+            )?;
             let start = [
                 fingerprint.to_skippable_frame(),
                 survey.surviving.to_skippable_frame(),
             ];
             let mut sealed = BufWriter::new(place.file()?);
             snapshot.rewind()?;
-            let written = keys.seal_after(&start.concat(), BufReader::new(snapshot), &mut sealed);
+            let written = keys.seal(&start.concat(), BufReader::new(snapshot), &mut sealed);
             written
                 .and_then(|()| sealed.flush())
                 .with_context(|| place.cannot_write())?;
@@ -207,7 +212,7 @@ impl Base {
 
     fn unpack(&self, place: &Workplace) -> Result<EtcdFile> {
         ensure!(
-            place.has_files(),
+            place.has_files,
             "{} is a snapshot of etcd, and unpacking it could fill the volume of the running backup. Read the backup \
              directly with --backup URL",
             self.object.name
@@ -223,7 +228,7 @@ impl Base {
             }
             Ok(())
         })?;
-        let file = EtcdFile::from_file(file, place.dir()).map_err(|it| self.unreadable(it))?;
+        let file = EtcdFile::from_file(file, &place.dir).map_err(|it| self.unreadable(it))?;
         ensure!(file.has_checksum(), self.damaged(NO_SNAPSHOT));
         if !self.skips_sha256 {
             let total = file.file_bytes();
@@ -278,7 +283,7 @@ impl Base {
         report: &dyn Fn(u64),
         read: impl FnOnce(&mut dyn Read) -> Result<()>,
     ) -> Result<()> {
-        let bytes = if place.has_files() {
+        let bytes = if place.has_files {
             PART_BYTES
         } else {
             SMALL_PART_BYTES

@@ -53,16 +53,8 @@ pub struct Bucket {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "{kept} of {total} objects in {url} remain, because the object storage has locked them: {reason}; delete them \
-     when the lock has expired"
-)]
-struct Locked {
-    kept: usize,
-    total: usize,
-    url: String,
-    reason: Failure,
-}
+#[error("{0}")]
+struct Locked(String);
 
 impl Bucket {
     /// Checks the URL, and takes the credentials from the variables of its cloud. Sends nothing.
@@ -166,14 +158,13 @@ impl Bucket {
                 report(done);
             }
         }
-        let total = groups.iter().map(Vec::len).sum();
+        let total: usize = groups.iter().map(Vec::len).sum();
         lock.map_or(Ok(()), |reason| {
-            Err(anyhow!(Locked {
-                kept: total - deleted,
-                total,
-                url: self.url.clone(),
-                reason
-            }))
+            let (kept, url) = (total - deleted, &self.url);
+Err(anyhow!(Locked(format!(
+                "{kept} of {total} objects in {url} remain, because the object storage has locked them: {reason}; \
+                 delete them when the lock has expired"
+))))
         })
     }
 
@@ -226,7 +217,7 @@ impl Bucket {
         );
         let sealed = place.blocking(move |_| {
             let mut sealed = Vec::new();
-            keys.seal(start.chain(&frames[..]), &mut sealed)?;
+            keys.seal(&[], start.chain(&frames[..]), &mut sealed)?;
             Ok(sealed)
         });
         let sealed = sealed.await?;
@@ -305,7 +296,12 @@ impl Bucket {
     /// A download whose connection breaks continues where it was.
     pub(crate) async fn get_range(&self, name: Name, range: Option<Range<u64>>) -> Result<Bytes> {
         let read = self.store.get(&name.to_string(), range).await;
-        read.map_err(|error| self.cannot_read(name, &error))
+        read.map_err(|error| match error.cause {
+            Cause::Missing => Fault::Missing(name).into(),
+            Cause::Locked | Cause::Refused | Cause::Unavailable => {
+                self.cannot("read", name, &error)
+            }
+        })
     }
 
     /// Like [`Bucket::get`]. Objects that are requested ahead take at most `bytes_max`, unless one is larger.
@@ -327,11 +323,7 @@ impl Bucket {
 
     /// Returns enough of an object to tell its key.
     pub(crate) async fn start_of(&self, Object { name, bytes, .. }: Object) -> Result<Bytes> {
-        let read = self
-            .store
-            .get(&name.to_string(), Some(0..bytes.min(START_BYTES)))
-            .await;
-        read.map_err(|error| self.cannot_read(name, &error))
+        self.get_range(name, Some(0..bytes.min(START_BYTES))).await
     }
 
     /// Returns the fingerprint of a base's revision, or `None` for a base from before format 3.
@@ -360,18 +352,7 @@ impl Bucket {
 
     /// Checks a whole object that is no base, and returns its header.
     pub(crate) async fn header(&self, place: &Workplace, name: Name) -> Result<Header> {
-        let (keys, sealed) = (self.keys.clone(), self.get(name).await?);
-        let read = move |_: &Workplace| {
-            format::read_object(name, keys.open(name, &sealed[..])?, |_| Ok(()))
-        };
-        place.blocking(read).await
-    }
-
-    fn cannot_read(&self, name: Name, error: &Failure) -> anyhow::Error {
-        match error.cause {
-            Cause::Missing => Fault::Missing(name).into(),
-            Cause::Locked | Cause::Refused | Cause::Unavailable => self.cannot("read", name, error),
-        }
+        Ok(self.digests(place, name).await?.0)
     }
 
     fn cannot(&self, verb: &str, name: impl std::fmt::Display, error: &Failure) -> anyhow::Error {

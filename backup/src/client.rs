@@ -3,5 +3,5 @@
 mod follower;
 mod reads;
 
-pub(crate) use self::follower::{Cursor, FollowError, Follower, open_watch};
+pub(crate) use self::follower::{Cursor, FollowError, Follower};
 pub(crate) use self::reads::{Hash, Reads, Seen};

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raftery_client::ensure_room;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -61,7 +62,7 @@ impl Downloads {
 
     /// Lets the cache also use a temporary file, up to this size and half of the free space.
     pub(crate) fn allow_file(&self, place: &Workplace, bytes_max: u64) {
-        let mut cache = self.cache();
+        let mut cache = self.cache.lock();
         if self.bucket.is_remote() && cache.file.is_none() {
             (cache.file, cache.file_bytes_max) = (place.file().ok(), bytes_max);
         }
@@ -92,7 +93,7 @@ impl Downloads {
     }
 
     pub(crate) fn keep(&self, part: Part, contents: &Bytes) {
-        let cache = &mut *self.cache();
+        let cache = &mut *self.cache.lock();
         let is_known = cache.in_memory.contains_key(&part) || cache.offsets.contains_key(&part);
         if is_known || contents.len() as u64 != part.bytes {
             return;
@@ -114,7 +115,7 @@ impl Downloads {
     /// The request ends when its receiver is dropped.
     fn request(&self, part: Part) -> oneshot::Receiver<Result<Bytes>> {
         let (mut sender, receiver) = oneshot::channel();
-        if let Some(contents) = self.cache().get(part) {
+        if let Some(contents) = self.cache.lock().get(part) {
             drop(sender.send(Ok(contents)));
             return receiver;
         }
@@ -128,10 +129,6 @@ impl Downloads {
             }
         });
         receiver
-    }
-
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

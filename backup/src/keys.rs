@@ -75,12 +75,8 @@ impl Keys {
         }
     }
 
-    pub(crate) fn seal(&self, plain: impl Read, sealed: impl Write) -> io::Result<()> {
-        self.seal_after(&[], plain, sealed)
-    }
-
     /// `start` is encrypted, but not compressed.
-    pub(crate) fn seal_after(
+    pub(crate) fn seal(
         &self,
         start: &[u8],
         plain: impl Read,
@@ -159,7 +155,7 @@ mod tests {
         let mut sealed = Vec::new();
         Keys::parse(&old)
             .unwrap()
-            .seal(&b"text"[..], &mut sealed)
+            .seal(&[], &b"text"[..], &mut sealed)
             .unwrap();
         let text = format!("\u{feff}# für später\r\n {new} \r\n\r\n{old}");
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();

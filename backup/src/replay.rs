@@ -27,11 +27,14 @@ const UNKNOWN_TTL_SECONDS: i64 = 60;
 pub(crate) const VERIFYING: &str = "Verifying";
 
 /// The numbers of things in a snapshot.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Written {
-    pub(crate) keys: u64,
-    pub(crate) leases: u64,
-    pub(crate) users: u64,
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Written {
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of leases.
+    pub leases: u64,
+    /// The number of users.
+    pub users: u64,
 }
 
 impl Fetched {

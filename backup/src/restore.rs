@@ -19,7 +19,8 @@ use crate::bucket::Bucket;
 use crate::catalog::{Catalog, History, Moment, Object, Preference};
 use crate::fault::Fault;
 use crate::name::{HistoryId, Kind};
-use crate::replay::{Fetched, Written, fetch};
+pub use crate::replay::Written;
+use crate::replay::{Fetched, fetch};
 use crate::workplace::Workplace;
 
 /// The quota of a Raftery counts this much for each write, besides its key and its value.
@@ -54,12 +55,9 @@ pub struct Restored {
     pub time: Timestamp,
     /// The revision of the file or the cluster.
     pub new_revision: i64,
-    /// The number of keys.
-    pub keys: u64,
-    /// The number of leases.
-    pub leases: u64,
-    /// The number of users.
-    pub users: u64,
+    /// What was restored.
+    #[serde(flatten)]
+    pub written: Written,
     /// Whether the cluster refuses writes, because the data exceeds its quota.
     #[serde(skip)]
     pub exceeds_quota: bool,
@@ -161,16 +159,15 @@ async fn ensure_no_leftover(
     Ok(())
 }
 
-/// Writes a snapshot in etcd's format. `append` gets its bytes, and `out` is returned.
+/// Writes a snapshot in etcd's format. `append` gets its bytes.
 /// With a selection, the snapshot has only those keys and their leases, and no users.
-pub async fn into_file<W: Send + 'static>(
+pub async fn into_file(
     bucket: &Bucket,
     place: &Workplace,
     choice: Choice,
     selection: Option<Selection>,
-    mut out: W,
-    append: fn(&mut W, &[u8]) -> Result<()>,
-) -> Result<(Restored, W)> {
+    mut append: impl FnMut(&[u8]) -> Result<()> + Send + 'static,
+) -> Result<Restored> {
     ensure!(
         selection.is_none() || !choice.keeps_revision,
         "a snapshot of selected keys cannot keep the revision"
@@ -194,15 +191,13 @@ pub async fn into_file<W: Send + 'static>(
     let (fetched, layout, restored) =
         read_choice(bucket, place, &catalog, choice, None, measure).await?;
     ensure!(
-        restored.keys > 0 || selection.is_none(),
+        restored.written.keys > 0 || selection.is_none(),
         "none of the selected keys exists at revision {}; check the prefix, or choose an earlier --time or --revision",
         restored.revision
     );
     let write = move |place: &Workplace| {
-        fetched.write(place, Some(layout), raised(restored), &mut |it| {
-            append(&mut out, it)
-        })?;
-        Ok((restored, out))
+        fetched.write(place, Some(layout), raised(restored), &mut append)?;
+        Ok(restored)
     };
     place.blocking(write).await
 }
@@ -365,9 +360,7 @@ async fn read_choice<T>(
             revision: fetched.revision,
             time: fetched.time,
             new_revision,
-            keys: 0,
-            leases: 0,
-            users: 0,
+            written: Written::default(),
             exceeds_quota: false,
         };
         read(fetched, restored).await
@@ -459,19 +452,7 @@ impl Restored {
         (self.new_revision - self.revision).unsigned_abs()
     }
 
-    fn with(
-        self,
-        Written {
-            keys,
-            leases,
-            users,
-        }: Written,
-    ) -> Self {
-        Self {
-            keys,
-            leases,
-            users,
-            ..self
-        }
+    fn with(self, written: Written) -> Self {
+        Self { written, ..self }
     }
 }

@@ -37,17 +37,8 @@ struct Newest {
 
 impl Survey {
     /// Also checks that each write after the revision `checked_after` follows from the previous one of its key.
+    /// `compact` is called after the last record, because a base has its compact revision at the end.
     pub(crate) fn of(
-        place: &Workplace,
-        records: impl Iterator<Item = Result<Record>>,
-        compact: i64,
-        checked_after: i64,
-    ) -> Result<Self> {
-        Self::until_compaction(place, records, || Ok(compact), checked_after)
-    }
-
-    /// Like [`Survey::of`], for a compact revision that is known only after the last record.
-    pub(crate) fn until_compaction(
         place: &Workplace,
         records: impl Iterator<Item = Result<Record>>,
         compact: impl FnOnce() -> Result<i64>,

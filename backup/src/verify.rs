@@ -122,7 +122,9 @@ async fn verify_listed(bucket: &Bucket, place: &Workplace, history: &History) ->
         };
         if let Kind::Changes { first, .. } = name.kind {
             verdict.without_fingerprint += usize::from(header.continues.is_none());
-            sequence.add_changes(name, first, header.continues, &digests);
+            sequence.check_until(first - 1);
+            let added = (sequence.continuity).add_changes(name, first, header.continues, &digests);
+            sequence.fault = sequence.fault.or(added.err());
         } else {
             sequence
                 .waiting
@@ -241,18 +243,6 @@ fn describe(fault: &Fault) -> String {
 }
 
 impl Sequence {
-    fn add_changes(
-        &mut self,
-        name: Name,
-        first: i64,
-        continues: Option<Fingerprint>,
-        digests: &[u32],
-    ) {
-        self.check_until(first - 1);
-        let added = self.continuity.add_changes(name, first, continues, digests);
-        self.fault = self.fault.take().or(added.err());
-    }
-
     fn check_until(&mut self, revision: i64) {
         self.waiting.sort_by_key(|(_, it)| it.revision);
         let reached = self

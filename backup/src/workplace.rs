@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use anyhow::{Context, Result, ensure};
@@ -28,10 +28,10 @@ pub enum Unit {
 /// Provides temporary files and threads, and passes reports on.
 #[derive(Clone)]
 pub struct Workplace {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     reporter: Arc<dyn Reporter>,
-    has_low_priority: bool,
-    has_files: bool,
+    pub(crate) has_low_priority: bool,
+    pub(crate) has_files: bool,
     /// In [`Workplace::blocking`], this lives while the caller waits.
     caller: Option<Weak<()>>,
 }
@@ -68,14 +68,6 @@ impl Workplace {
         }
     }
 
-    pub(crate) fn has_files(&self) -> bool {
-        self.has_files
-    }
-
-    pub(crate) fn has_low_priority(&self) -> bool {
-        self.has_low_priority
-    }
-
     /// Returns a workplace whose threads yield to other work.
     pub(crate) fn with_low_priority(&self) -> Self {
         Self {
@@ -88,10 +80,6 @@ impl Workplace {
     pub fn file(&self) -> Result<File> {
         ensure!(self.has_files, "this command may not write temporary files");
         tempfile::tempfile_in(&self.dir).with_context(|| self.cannot_write())
-    }
-
-    pub(crate) fn dir(&self) -> &Path {
-        &self.dir
     }
 
     pub(crate) fn cannot_write(&self) -> String {

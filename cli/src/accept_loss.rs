@@ -25,10 +25,16 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
     let monitor = Monitor::start(Rc::clone(&cluster));
     let monitor = Progress::waiting("Querying the members", monitor).await?;
     let is_writable = || monitor.overview().writes.level == Level::Good;
-    let has_decided = || is_writable() || !monitor.members_with_a_loss_to_accept().is_empty();
+    let has_decided = || {
+        is_writable()
+            || !monitor
+                .sightings()
+                .members_with_a_loss_to_accept()
+                .is_empty()
+    };
     let wait = follow(&monitor, START_TIMEOUT, has_decided);
     Progress::waiting("Waiting for the members to ask their peers", wait).await;
-    let members = monitor.members_with_a_loss_to_accept();
+    let members = monitor.sightings().members_with_a_loss_to_accept();
     for (name, address) in &members {
         let call = async |it| (RecoveryClient::new(it).accept_loss(AcceptLossRequest {})).await;
         let accepted = call_as_root(&*cluster, address, call).await;

@@ -63,6 +63,8 @@ pub(crate) fn at_endpoints(
         options: node.typed_files(),
         user: login::name_to_type(user.as_ref()),
     };
-    let cluster = EndpointCluster::new(urls.join(", "), urls, node.files(), user, backup_status)?;
-    Ok(Rc::new(cluster.with_invocation(invocation)))
+    let mut cluster =
+        EndpointCluster::new(urls.join(", "), urls, node.files(), user, backup_status)?;
+    cluster.invocation = invocation;
+    Ok(Rc::new(cluster))
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(args: &UpgradeArgs) -> Result<()> {
         bail!("cannot find the leader. {}", overview.writes.text);
     };
     let address = address_of(leader)?;
-    let versions = monitor.versions().with_context(|| {
+    let versions = monitor.sightings().versions().cloned().with_context(|| {
         let name = &leader.name;
         format!("the leader {name} is older than 0.12.0, so there is no trial; upgrade all members first")
     })?;

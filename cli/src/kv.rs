@@ -55,7 +55,7 @@ pub(crate) async fn run(command: &KvCommand) -> Result<()> {
 }
 
 async fn get(args: &GetArgs, progress: &Progress) -> Result<()> {
-    let printer = Printer::for_get(args)?;
+    let printer = Printer::with(&args.client, args.print_value_only, args.count_only)?;
     let (key, range_end) = bounds(&args.range);
     let sort_order = match (args.order, args.sort_by) {
         // Keys are stored in this order. An explicit order makes etcd load the whole range before it applies the limit.

@@ -14,12 +14,6 @@ pub(crate) struct PartFile {
     path: PathBuf,
 }
 
-/// Writes to a [`PartFile`] from another thread. The file's removal doesn't wait for that thread.
-pub(crate) struct Appender {
-    file: File,
-    cannot_write: String,
-}
-
 impl PartFile {
     pub(crate) fn create(path: &Path) -> Result<Self> {
         // A rename would replace a device or a link, such as /dev/stdout.
@@ -60,11 +54,11 @@ impl PartFile {
         raftery_client::ensure_room(&self.file, bytes).with_context(|| self.cannot_write())
     }
 
-    pub(crate) fn appender(&self) -> Result<Appender> {
-        Ok(Appender {
-            file: self.file.try_clone().with_context(|| self.cannot_write())?,
-            cannot_write: self.cannot_write(),
-        })
+    /// Returns a writer for another thread. The file's removal doesn't wait for that thread.
+    pub(crate) fn appender(&self) -> Result<impl FnMut(&[u8]) -> Result<()> + use<>> {
+        let failed = self.cannot_write();
+        let mut file = self.file.try_clone().context(failed.clone())?;
+        Ok(move |bytes: &[u8]| file.write_all(bytes).with_context(|| failed.clone()))
     }
 
     pub(crate) fn commit(self) -> Result<()> {
@@ -91,13 +85,6 @@ impl PartFile {
 
     fn cannot_write(&self) -> String {
         format!("cannot write {}", self.part.display())
-    }
-}
-
-impl Appender {
-    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        let written = self.file.write_all(bytes);
-        written.with_context(|| self.cannot_write.clone())
     }
 }
 

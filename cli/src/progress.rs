@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 pub(crate) use raftery_backup::Unit;
 use raftery_backup::{Reporter, Workplace};
 
@@ -89,7 +90,7 @@ impl Progress {
             loop {
                 std::thread::sleep(interval);
                 let Some(state) = state.upgrade() else { return };
-                Self(state).lock().draw();
+                state.lock().draw();
             }
         });
         let result = work(&progress).await;
@@ -99,7 +100,7 @@ impl Progress {
 
     /// Ends the task, and removes its bar.
     pub(crate) fn finish(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         (state.task, state.bar) = (None, None);
     }
 
@@ -116,7 +117,7 @@ impl Progress {
 
     /// Another label, or a step back, begins a new task.
     pub(crate) fn report(&self, label: &'static str, unit: Unit, done: u64, total: u64) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.reported_at = Some(Instant::now());
         match &mut state.task {
             Some((task, _)) if task.label == label && task.done <= done => {
@@ -138,7 +139,7 @@ impl Progress {
     /// Prints a line that stays. Retries must not fill the screen, so each text is printed once. A log
     /// must end with the present state, so it drops only direct repetitions.
     pub(crate) fn note(&self, text: &str) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let is_recent = |at: &Instant| !state.is_log || at.elapsed() < LOG_INTERVAL;
         if state.notes.get(text).is_some_and(is_recent) {
             return;
@@ -148,10 +149,6 @@ impl Progress {
         }
         state.notes.insert(text.to_owned(), Instant::now());
         state.write_line(&printable(text));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

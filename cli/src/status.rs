@@ -88,14 +88,18 @@ async fn watch_endpoints(cluster: &Rc<dyn Cluster>, format: Output) -> Result<bo
 
 fn show(monitor: &Monitor, format: Output) -> Result<Shown> {
     let overview = monitor.overview();
-    let version = monitor.versions().map(|it| ClusterVersionStatus {
-        current: it.cluster_version.into(),
-        oldest_release: it.oldest_release,
-        trial: it.trial.map(|trial| TrialStatus {
-            next: trial.next_version.into(),
-            ends_at: trial_end(&trial, Timestamp::now()).map(Into::into),
-        }),
-    });
+    let version = monitor
+        .sightings()
+        .versions()
+        .cloned()
+        .map(|it| ClusterVersionStatus {
+            current: it.cluster_version.into(),
+            oldest_release: it.oldest_release,
+            trial: it.trial.map(|trial| TrialStatus {
+                next: trial.next_version.into(),
+                ends_at: trial_end(&trial, Timestamp::now()).map(Into::into),
+            }),
+        });
     let mut document = findings::document(&overview);
     document["clusterVersion"] = version
         .as_ref()

@@ -17,7 +17,6 @@ const IS_FRAGMENT: &[u8] = &[7 << 3, 1];
 #[derive(Default)]
 pub(super) struct Cutter {
     arrived: BytesMut,
-    /// The present message.
     message: Option<Message>,
 }
 

@@ -126,15 +126,6 @@ export function table(label, headings, rows) {
 }
 
 /**
- * @param {string} label shown beside the value where a narrow window has no room for columns
- * @param {Content} content
- * @returns {Tag}
- */
-export function cell(label, content) {
-  return h("td", { "data-label": label.replace(/^>/, ""), class: label.startsWith(">") && "number" }, content);
-}
-
-/**
  * A table whose rows become cards in a narrow window. The first cell of each row is its title.
  * @param {string} label
  * @param {string[]} headings
@@ -142,13 +133,13 @@ export function cell(label, content) {
  * @returns {Tag}
  */
 export function records(label, headings, rows) {
-  const body = rows.map(([key, cells]) =>
-    h(
-      "tr",
-      { key },
-      cells.map((content, at) => cell(headings[at] ?? "", content)),
-    ),
-  );
+  // The label is shown beside the value where a narrow window has no room for columns.
+  /** @type {(content: Content, at: number) => Tag} */
+  const cell = (content, at) => {
+    const heading = headings[at] ?? "";
+    return h("td", { "data-label": heading.replace(/^>/, ""), class: heading.startsWith(">") && "number" }, content);
+  };
+  const body = rows.map(([key, cells]) => h("tr", { key }, cells.map(cell)));
   return h("div", { class: "records" }, table(label, headings, body));
 }
 

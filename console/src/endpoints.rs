@@ -19,7 +19,8 @@ pub struct EndpointCluster {
     files: TlsFiles,
     user: Option<User>,
     backup: Option<Endpoint>,
-    invocation: Invocation,
+    /// The options of the commands that findings suggest.
+    pub invocation: Invocation,
     /// Without the state of `backup`.
     pub supervision: Supervision,
 }
@@ -49,12 +50,6 @@ impl EndpointCluster {
             invocation: Invocation::default(),
             supervision: Supervision::default(),
         })
-    }
-
-    /// Sets the options of the commands that findings suggest.
-    #[must_use]
-    pub fn with_invocation(self, invocation: Invocation) -> Self {
-        Self { invocation, ..self }
     }
 }
 

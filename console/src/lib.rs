@@ -88,7 +88,12 @@ impl Console {
         if let Some(mongodb) = &mongodb {
             mongodb.connect(0).await?;
         }
-        let pages = Pages::start(Members::reach(cluster).await?, mongodb).await;
+        let members = Members::reach(cluster).await?;
+        let pages = Pages {
+            ledger: ledger::Ledger::read(Rc::clone(&members), mongodb).await,
+            members,
+            playground: Default::default(),
+        };
         Ok(Self {
             port: listener.local_addr()?.port(),
             listener,
@@ -106,7 +111,7 @@ impl Console {
     /// Returns the content of the first page.
     #[must_use]
     pub fn overview(&self) -> Overview {
-        self.pages.overview()
+        self.pages.members.sightings().overview()
     }
 
     /// Returns the verdicts from a Raft index on, without the routine ones, each with its index.
@@ -136,7 +141,8 @@ impl Console {
     /// Follows the cluster, and serves browsers.
     pub async fn run(&self) -> Infallible {
         tokio::select! {
-            never = self.pages.follow() => never,
+            never = self.pages.members.follow() => never,
+            never = self.pages.ledger.follow() => never,
             never = server::serve(&self.listener, &self.token, &self.pages) => never,
         }
     }
@@ -170,16 +176,10 @@ impl Monitor {
         self.0.sightings().overview()
     }
 
-    /// Returns the cluster version and its trial. Members before 0.12.0 do not report them.
+    /// Returns what the members have reported.
     #[must_use]
-    pub fn versions(&self) -> Option<raftery_proto::upgrade::Versions> {
-        self.0.sightings().versions().cloned()
-    }
-
-    /// Returns the names and addresses of the members that `raftery accept-loss` concerns.
-    #[must_use]
-    pub fn members_with_a_loss_to_accept(&self) -> Vec<(String, String)> {
-        self.0.sightings().members_with_a_loss_to_accept()
+    pub fn sightings(&self) -> raftery_diagnosis::Sightings {
+        self.0.sightings()
     }
 
     /// Queries the members repeatedly.

@@ -26,7 +26,6 @@ pub(crate) enum Node {
     },
 }
 
-/// A parsed page.
 struct Page {
     events: Vec<Event<'static>>,
     /// The events of each section, by its anchors. The empty anchor names the whole page.

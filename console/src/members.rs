@@ -40,20 +40,13 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 const OTHER_CLUSTER: &str = "it belongs to another cluster";
 
 /// No member responds, for the given reasons. That may change without the user's help.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display(
+    "{_0}\nNo member has reported its status. Unless the errors above name the cause, check that the processes are \
+     running and not frozen, and read their logs. The members of a new cluster respond once a majority has started \
+     with --initial-cluster-state=new."
+)]
 pub struct Unreachable(String);
-
-impl std::fmt::Display for Unreachable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{}\nNo member has reported its status. Unless the errors above name the cause, check that the \
-             processes are running and not frozen, and read their logs. The members of a new cluster respond once a majority has started \
-             with --initial-cluster-state=new.",
-            self.0
-        )
-    }
-}
 
 pub(crate) struct Members {
     cluster: Rc<dyn Cluster>,

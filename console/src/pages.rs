@@ -1,17 +1,14 @@
 //! Answers the questions of the browser.
 
 use std::cell::OnceCell;
-use std::convert::Infallible;
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use raftery_behaviour::MemberId;
-use raftery_diagnosis::Overview;
 use serde::Deserialize;
 use serde_json::{Value, json, to_value};
 
-use crate::archive::Mongodb;
 use crate::ledger::Ledger;
 use crate::members::Members;
 use crate::play::{Play, play};
@@ -68,31 +65,12 @@ pub(crate) enum Question {
 }
 
 pub(crate) struct Pages {
-    members: Rc<Members>,
+    pub(crate) members: Rc<Members>,
     pub(crate) ledger: Ledger,
     pub(crate) playground: OnceCell<tokio::sync::mpsc::Sender<Play>>,
 }
 
 impl Pages {
-    pub(crate) async fn start(members: Rc<Members>, mongodb: Option<Mongodb>) -> Self {
-        Self {
-            ledger: Ledger::read(Rc::clone(&members), mongodb).await,
-            members,
-            playground: OnceCell::new(),
-        }
-    }
-
-    pub(crate) async fn follow(&self) -> Infallible {
-        tokio::select! {
-            never = self.members.follow() => never,
-            never = self.ledger.follow() => never,
-        }
-    }
-
-    pub(crate) fn overview(&self) -> Overview {
-        self.members.sightings().overview()
-    }
-
     /// A failure of the cluster is an answer like any other, which the page shows.
     pub(crate) async fn answer(&self, question: Question) -> Value {
         match self.try_answer(question).await {
@@ -108,7 +86,7 @@ impl Pages {
             playground,
         } = self;
         Ok(match question {
-            Question::Overview => to_value(self.overview()).map(|mut overview| {
+            Question::Overview => to_value(members.sightings().overview()).map(|mut overview| {
                 overview["isPlayground"] = playground.get().is_some().into();
                 overview
             }),

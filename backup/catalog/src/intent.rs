@@ -7,21 +7,26 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
-use std::fmt;
 
 use crate::name::{AuthStamp, Kind};
 
 /// The part of a cluster's data that an intent describes. Users have no revisions, so they are announced separately.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
 pub enum Subject {
     /// The position is a revision.
+    #[display("keys")]
     Keys,
     /// The position is an [`AuthStamp::position`].
+    #[display("users")]
     Users,
 }
 
 /// Announces a state that a process is about to store.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display(
+    "{}/{subject}-{position:019}-{digest:016x}-{token:016x}",
+    Self::DIRECTORY
+)]
 pub struct Intent {
     /// The part of the data.
     pub subject: Subject,
@@ -152,23 +157,6 @@ impl Standing {
             Subject::Keys => Some(position) > self.revision,
             Subject::Users => position > self.users,
         }
-    }
-}
-
-impl fmt::Display for Intent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let subject = match self.subject {
-            Subject::Keys => "keys",
-            Subject::Users => "users",
-        };
-        write!(
-            f,
-            "{}/{subject}-{:019}-{:016x}-{:016x}",
-            Self::DIRECTORY,
-            self.position,
-            self.digest,
-            self.token
-        )
     }
 }
 

@@ -26,7 +26,7 @@ use crate::name::HistoryId;
 const OWNER_BYTES_MAX: usize = 200;
 
 /// Names whose data a history is, across restores: `NAMESPACE/NAME` of a RaftCluster, or any other name.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, derive_more::Display)]
 pub struct Owner(String);
 
 /// The relation of a history to another one.
@@ -235,12 +235,6 @@ impl FromStr for Owner {
         is_valid.then(|| Self(text.to_owned())).ok_or(
             "expected a name such as shop/kv: up to 200 letters, digits and . _ - /, ending with a letter or digit",
         )
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,26 +1,17 @@
 //! Names a state of a cluster.
 
-use std::fmt;
-
 use jiff::Timestamp;
 
 /// The state that is to be restored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum Moment {
     /// The newest revision that any object names.
+    #[display("the newest revision")]
     Latest,
     /// This revision.
+    #[display("revision {_0}")]
     Revision(i64),
     /// The newest revision that had arrived by then.
+    #[display("the time {_0}")]
     Time(Timestamp),
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Latest => f.write_str("the newest revision"),
-            Self::Revision(revision) => write!(f, "revision {revision}"),
-            Self::Time(time) => write!(f, "the time {time}"),
-        }
-    }
 }

@@ -21,7 +21,8 @@ use serde::{Serialize, Serializer};
 const REVISION_MAX: i64 = 1 << 62;
 
 /// Names an unbroken sequence of one cluster's revisions. Processes that begin one at the same time agree on it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
+#[display("{number:04}-{cluster_id:016x}")]
 pub struct HistoryId {
     /// Counts the histories of a backup from 1.
     pub number: u32,
@@ -39,14 +40,20 @@ pub struct AuthStamp {
 }
 
 /// The kind of an object, with the numbers in its name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
 #[expect(missing_docs, reason = "the table above explains them")]
 pub enum Kind {
+    #[display("base-{revision:012}")]
     Base { revision: i64 },
+    #[display("changes-{first:012}-{last:012}")]
     Changes { first: i64, last: i64 },
+    #[display("point-{revision:012}")]
     Point { revision: i64 },
+    #[display("users-{:012}-{}", _0.revision, u8::from(_0.is_enabled))]
     Users(AuthStamp),
+    #[display("verified-{base:012}-{revision:012}")]
     Verified { base: i64, revision: i64 },
+    #[display("mismatch-{base:012}-{revision:012}")]
     Mismatch { base: i64, revision: i64 },
 }
 
@@ -131,32 +138,9 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/", self.history)?;
-        match self.kind {
-            Kind::Base { revision } => write!(f, "base-{revision:012}"),
-            Kind::Changes { first, last } => write!(f, "changes-{first:012}-{last:012}"),
-            Kind::Point { revision } => write!(f, "point-{revision:012}"),
-            Kind::Users(stamp) => write!(
-                f,
-                "users-{:012}-{}",
-                stamp.revision,
-                u8::from(stamp.is_enabled)
-            ),
-            Kind::Verified { base, revision } => write!(f, "verified-{base:012}-{revision:012}"),
-            Kind::Mismatch { base, revision } => write!(f, "mismatch-{base:012}-{revision:012}"),
-        }?;
+        let time = self.time.strftime("%Y%m%dT%H%M%S%.3fZ");
         let suffix = if self.is_encrypted { ".age" } else { "" };
-        write!(
-            f,
-            "-{}.zst{suffix}",
-            self.time.strftime("%Y%m%dT%H%M%S%.3fZ")
-        )
-    }
-}
-
-impl fmt::Display for HistoryId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:04}-{:016x}", self.number, self.cluster_id)
+        write!(f, "{}/{}-{time}.zst{suffix}", self.history, self.kind)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,6 +16,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+use parking_lot::Mutex;
 use reqwest::{Body, NoProxy, Proxy};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -103,10 +104,6 @@ impl Connector {
             limit: time(Key::Timeout)?,
         })
     }
-
-    fn answered(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl HttpConnector for Connector {
@@ -136,7 +133,7 @@ impl Transport {
         let body = body.collect().await;
         let body = body.map_err(|it| Cause::Refused.because(it))?.to_bytes();
         let (server, query) = (server(&head.uri), head.uri.query().unwrap_or_default());
-        let has_answered = self.connector.answered().contains(server);
+        let has_answered = self.connector.answered.lock().contains(server);
         let patience = Patience::of(&head.method, query, has_answered, self.limit);
         let (began, mut failed_at) = (Instant::now(), None);
         loop {
@@ -212,7 +209,10 @@ impl Transport {
                 limit: self.limit,
             });
         }
-        self.connector.answered().insert(server(uri).to_owned());
+        self.connector
+            .answered
+            .lock()
+            .insert(server(uri).to_owned());
         Ok(response)
     }
 }

@@ -7,13 +7,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
 use raftery_proto::Failure;
 use raftery_proto::etcdserverpb as pb;
-use raftery_proto::etcdserverpb::watch_client::WatchClient;
-use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::time::Instant;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use self::assembler::Assembler;
 pub(crate) use self::assembler::Cursor;
@@ -21,8 +18,7 @@ use self::watch::{Input, Watch};
 use super::reads::Seen;
 use crate::format::Revision;
 use crate::name::now_rounded_up;
-use raftery_client::{Authorized, describe};
-use raftery_client::{CALL_TIMEOUT, MESSAGE_BYTES_MAX, Session};
+use raftery_client::{CALL_TIMEOUT, Session, describe};
 
 /// A revision is in memory until it is stored. A delete of a million keys of 120 bytes fits.
 const REVISION_BYTES_MAX: usize = 128 << 20;
@@ -69,18 +65,6 @@ struct Setbacks {
     needs_fragments: bool,
     /// The members for which it was too large with fragments.
     refusing: BTreeSet<u64>,
-}
-
-/// Opens a stream of watchers.
-pub(crate) async fn open_watch(
-    channel: Authorized,
-    watchers: impl Stream<Item = pb::WatchCreateRequest> + Send + 'static,
-) -> Result<Streaming<pb::WatchResponse>, Status> {
-    let requests = watchers.map(|create| pb::WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    });
-    let mut client = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    Ok(client.watch(requests).await?.into_inner())
 }
 
 impl Follower {

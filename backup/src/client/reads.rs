@@ -22,7 +22,7 @@ use crate::workplace::{Unit, Workplace};
 
 const LEASE_CALLS_AT_ONCE: usize = 32;
 /// The least key. Its contents don't matter.
-const ANY_KEY: &[u8] = b"\0";
+pub(super) const ANY_KEY: &[u8] = b"\0";
 
 /// The result of a linearizable read.
 #[derive(Clone, Copy, Debug)]
@@ -72,11 +72,6 @@ pub(crate) async fn read_revision(channel: &Authorized) -> Result<Seen, Status> 
     })
 }
 
-/// Returns the compact revision if it is above `known`, and otherwise `known`.
-pub(super) async fn read_compact_revision(channel: &Authorized, known: i64) -> Result<i64, Status> {
-    raftery_client::compact_revision(channel, ANY_KEY.into(), known).await
-}
-
 /// Each read goes to whichever member works.
 pub(crate) trait Reads {
     async fn revision(&self) -> Result<Seen>;
@@ -84,7 +79,6 @@ pub(crate) trait Reads {
     async fn compact_revision(&self, known: i64) -> Result<i64>;
     /// Returns `None` for etcd 3.4, which lacks the call.
     async fn auth_stamp(&self) -> Result<Option<AuthStamp>>;
-    /// Returns the IDs of all leases.
     async fn lease_ids(&self) -> Result<Vec<i64>>;
     /// Returns the leases with their whole times to live; 0 for those that have ended.
     async fn leases(&self, ids: impl IntoIterator<Item = i64>) -> Result<Vec<Lease>>;
@@ -108,7 +102,7 @@ impl Reads for Session {
 
     async fn compact_revision(&self, known: i64) -> Result<i64> {
         self.read("read the compact revision", async |channel| {
-            read_compact_revision(&channel, known).await
+            raftery_client::compact_revision(&channel, ANY_KEY.into(), known).await
         })
         .await
     }
@@ -211,7 +205,7 @@ impl Reads for Session {
             place.report("Receiving a snapshot", Unit::Bytes, done, total);
         }
         let open = move |place: &Workplace| {
-            let file = EtcdFile::from_file(bytes.try_clone()?, place.dir())?;
+            let file = EtcdFile::from_file(bytes.try_clone()?, &place.dir)?;
             Ok(Snapshot {
                 file,
                 bytes,

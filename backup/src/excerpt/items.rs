@@ -1,11 +1,12 @@
 //! The frames of an excerpt. They pass between versions of `raftery`, and are never stored.
 
 use std::io::{BufWriter, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
+use parking_lot::Mutex;
 use prost::Message;
 use raftery_client::{ChangeKind, Selection};
 use raftery_etcd_file::Record;
@@ -152,10 +153,7 @@ impl Sink {
     }
 
     pub(super) fn send(&self, item: &Item) -> Result<()> {
-        let (mut frame, mut output) = (
-            Vec::new(),
-            self.output.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        let (mut frame, mut output) = (Vec::new(), self.output.lock());
         let Output { writer, checksum } = &mut *output;
         append_frame(item, &mut frame);
         *checksum = crc32c_append(*checksum, &frame);

@@ -77,7 +77,7 @@ impl Excerpt {
                 put,
             })
         });
-        let survey = Survey::of(place, records, -1, base_revision)?;
+        let survey = Survey::of(place, records, || Ok(-1), base_revision)?;
         for (at, item) in self.writes()?.enumerate() {
             if let Some(pair) = item?.pair.filter(|_| survey.is_visible_at_end(at)) {
                 each(pair)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use raftery_client::Session;
-use raftery_etcd_file::{EtcdFile, Record};
+use raftery_etcd_file::{Buckets, EtcdFile, Record};
 use raftery_import::{Obstacle, RECORD_OVERHEAD_BYTES, encode};
 use tokio::time::{Instant, timeout};
 
@@ -25,12 +25,12 @@ const CLOSE_ENOUGH: Duration = Duration::from_millis(100);
 const CATCH_UPS_MAX: usize = 20;
 
 pub(super) struct Copier<'a> {
-    place: &'a Workplace,
-    source: &'a Session,
-    target: &'a Target,
-    spool: &'a Spool,
+    pub(super) place: &'a Workplace,
+    pub(super) source: &'a Session,
+    pub(super) target: &'a Target,
+    pub(super) spool: &'a Spool,
     /// The target has all writes up to this revision.
-    reached: Cell<i64>,
+    pub(super) reached: Cell<i64>,
 }
 
 /// Returns the revision after which a watch can deliver all that the target lacks, if there is one.
@@ -49,24 +49,7 @@ pub(super) fn watchable_after(
     (position > 1 && whole >= compact && revision - whole <= WATCHED_LAG_MAX).then_some(whole)
 }
 
-impl<'a> Copier<'a> {
-    /// The spool gets the revisions after `reached`.
-    pub(super) fn new(
-        place: &'a Workplace,
-        source: &'a Session,
-        target: &'a Target,
-        spool: &'a Spool,
-        reached: i64,
-    ) -> Self {
-        Self {
-            place,
-            source,
-            target,
-            spool,
-            reached: Cell::new(reached),
-        }
-    }
-
+impl Copier<'_> {
     /// Sends the writes of a snapshot that the target lacks.
     pub(super) async fn send_base(&self, file: &EtcdFile) -> Result<()> {
         let (mut done, total) = (0, file.database_bytes());

@@ -16,7 +16,7 @@ use crate::name::has_stamp;
 
 pub(super) struct Fence<'a> {
     source: &'a Session,
-    target: &'a Target,
+    pub(super) target: &'a Target,
 }
 
 impl<'a> Fence<'a> {
@@ -42,10 +42,6 @@ impl<'a> Fence<'a> {
             cancelled?;
         }
         self.set("lift the fence", AlarmAction::Deactivate).await
-    }
-
-    pub(super) async fn cancel(&self) -> Result<()> {
-        self.target.cancel().await
     }
 
     pub(super) async fn source_answers(&self) -> bool {

@@ -30,13 +30,6 @@ const LEASES_READ_AGAIN_MAX: usize = 256;
 /// Unlike a backup, a move can't go on without a revision.
 const REVISION_BYTES_MAX: usize = 2 << 30;
 
-struct Sealing<'a> {
-    place: &'a Workplace,
-    source: &'a Session,
-    target: &'a Target,
-    copier: Copier<'a>,
-}
-
 /// Returns the state of the sealed target, the watch for silence, and the time of the fence.
 pub(super) async fn copy_and_seal(
     plan: &Plan,
@@ -64,31 +57,27 @@ pub(super) async fn copy_and_seal(
     );
     let follower = Follower::new(source.separate(), target.source_id(), first)
         .with_revision_bytes_max(REVISION_BYTES_MAX);
-    let sealing = Sealing {
+    let copier = Copier {
         place,
         source,
         target,
-        copier: Copier::new(place, source, target, &spool, first.revision),
+        spool: &spool,
+        reached: first.revision.into(),
     };
     tokio::select! {
         Err(error) = spool.fill(place, follower) => Err(error),
-        sealed = sealing.run(plan, resumed, confirm) => sealed,
+        sealed = copier.run_until_sealed(plan, resumed, confirm) => sealed,
     }
 }
 
-impl Sealing<'_> {
-    async fn run(
+impl Copier<'_> {
+    async fn run_until_sealed(
         &self,
         plan: &Plan,
         resumed: Option<i64>,
         confirm: impl Future<Output = Result<()>>,
     ) -> Result<(MoveState, Silence, Instant)> {
-        let Self {
-            place,
-            source,
-            target,
-            copier,
-        } = self;
+        let (place, source, target) = (self.place, self.source, self.target);
         let mut users = None;
         if let Some(revision) = resumed {
             place.note(&format!(
@@ -96,7 +85,7 @@ impl Sealing<'_> {
             ));
         } else {
             place.note("Step 2 of 6: copying a snapshot");
-            let snapshot = copier
+            let snapshot = self
                 .read(async || source.separate().snapshot(place, true).await)
                 .await?;
             ensure!(
@@ -111,12 +100,12 @@ impl Sealing<'_> {
                 "cannot copy etcd's data:\n  {}",
                 obstacles.join("\n  ")
             );
-            copier.send_base(&file).await?;
+            self.send_base(&file).await?;
             users = Some(file.users()?);
         }
         place.note("Step 3 of 6: replicating changes from etcd, and comparing the hashes");
-        copier.compare().await?;
-        copier.meanwhile(confirm).await?;
+        self.compare().await?;
+        self.meanwhile(confirm).await?;
         let fence = Fence::new(source, target);
         for _ in 0..ATTEMPTS_MAX {
             let known = users.take();
@@ -128,13 +117,13 @@ impl Sealing<'_> {
                     Silence::watch(&plan.source).await,
                 ))
             };
-            let (current, leases, silence) = copier.meanwhile(copier.read(prepare)).await?;
+            let (current, leases, silence) = self.meanwhile(self.read(prepare)).await?;
             if let Some(obstacle) =
                 Obstacle::of_users(&current).or_else(|| Obstacle::of_leases(leases.len()))
             {
                 return Err(obstacle.into());
             }
-            copier.close_in().await?;
+            self.close_in().await?;
             place.note("Step 4 of 6: fencing etcd, and sealing the target");
             let attempt = target.hold().await?;
             let fenced_at = Instant::now();
@@ -163,7 +152,7 @@ impl Sealing<'_> {
     ) -> Result<bool> {
         fence.raise().await?;
         let (revision, leases, stamp) = tokio::try_join!(
-            self.copier.catch_up(),
+            self.catch_up(),
             self.final_leases(known),
             self.source.auth_stamp()
         )?;

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::future::join_all;
-use raftery_client::{CALL_TIMEOUT, Connection, Endpoint, Endpoints, Purpose};
-use raftery_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use raftery_client::{CALL_TIMEOUT, Connection, Endpoint, Endpoints, Purpose, watch_in_fragments};
+use raftery_proto::etcdserverpb::watch_request::RequestUnion;
+use raftery_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::time::timeout;
 use tonic::Streaming;
-
-use crate::client::open_watch;
 
 /// A member that says nothing for so long is frozen, or cut off.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +29,7 @@ enum Stream {
     /// The member couldn't be reached before the switch.
     Missing,
     Open(
-        mpsc::UnboundedSender<WatchCreateRequest>,
+        mpsc::UnboundedSender<WatchRequest>,
         Box<Streaming<WatchResponse>>,
     ),
     Closed,
@@ -48,7 +47,9 @@ impl Silence {
                     .ok()
                     .filter(|it| !it.has_service)?;
                 pings.unbounded_send(ping()).ok()?;
-                let mut answers = open_watch(connection.authorized(), requests).await.ok()?;
+                let mut answers = watch_in_fragments(connection.authorized(), requests)
+                    .await
+                    .ok()?;
                 answers.message().await.ok()??;
                 Some(Box::new(answers))
             };
@@ -126,10 +127,13 @@ impl Member {
 }
 
 /// Each version of etcd refuses this watcher with an answer, with or without a login, and keeps the stream.
-fn ping() -> WatchCreateRequest {
-    WatchCreateRequest {
+fn ping() -> WatchRequest {
+    let create = WatchCreateRequest {
         key: "b".into(),
         range_end: "a".into(),
         ..WatchCreateRequest::default()
+    };
+    WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
     }
 }

@@ -71,7 +71,7 @@ impl Drop for Group {
 
 /// After a breach the target may lack writes, so it must not stay sealed even if etcd stops now.
 async fn cancel<T>(fence: &Fence<'_>, breach: &'static str) -> Result<T> {
-    let cancelled = fence.cancel().await;
+    let cancelled = fence.target.cancel().await;
     cancelled.with_context(|| format!("{breach}. Do not use --finish"))?;
     bail!(breach)
 }

@@ -278,7 +278,7 @@ impl Pieces for Changes {
     const AHEAD_BYTES_MAX: u64 = CHANGES_AHEAD_BYTES;
 
     fn push(&mut self, place: &Workplace, piece: &Piece) -> Result<()> {
-        let keys_max = CHANGED_KEYS_MAX / if place.has_low_priority() { 4 } else { 1 };
+        let keys_max = CHANGED_KEYS_MAX / if place.has_low_priority { 4 } else { 1 };
         for record in piece.clone().into_records() {
             self.keys
                 .take_if(|keys| keys.add(&record, keys_max).is_none());

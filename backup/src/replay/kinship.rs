@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::Result;
-use raftery_etcd_file::{EtcdFile, Record};
+use raftery_etcd_file::{Buckets, EtcdFile, Record};
 
 use super::fetch::Fetched;
 use crate::catalog::Kinship;
@@ -93,7 +93,7 @@ fn visible<I: Iterator<Item = Result<Record>>>(
     place: &Workplace,
     records: impl Fn() -> Result<I>,
 ) -> Result<impl Iterator<Item = Result<Record>>> {
-    let survey = Survey::of(place, records()?, -1, i64::MAX)?;
+    let survey = Survey::of(place, records()?, || Ok(-1), i64::MAX)?;
     let is_hidden = move |at, it: &Record| !survey.is_visible_at_end(at) || it.key.is_empty();
     let kept = records()?
         .enumerate()

@@ -136,7 +136,7 @@ impl Fetched {
         compact: impl FnOnce() -> Result<i64>,
     ) -> Result<Survey> {
         self.records(place, "Finding the newest writes", |all| {
-            Survey::until_compaction(place, all, compact, self.base.revision)
+            Survey::of(place, all, compact, self.base.revision)
         })
     }
 

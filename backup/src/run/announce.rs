@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use raftery_proto::imports::Users;
 use tokio::time::{sleep, timeout};
 
@@ -35,9 +35,7 @@ pub(super) async fn announce(
     // Without the boxes, the futures of callers nest deeper than the compiler allows.
     Box::pin(seed(recording)).await;
     let revision = revision.max(recording.stored().revision);
-    let fingerprint = recording.trail.borrow().at(revision);
-    let fingerprint =
-        fingerprint.with_context(|| format!("revision {revision} has not arrived"))?;
+    let fingerprint = recording.fingerprint(revision)?;
     let mut states = vec![(Subject::Keys, revision, public_digest(&fingerprint))];
     states.extend(users.map(|it| {
         let digest = users_digest(it, &recording.cluster);

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use raftery_client::Session;
 use tokio::time::sleep;
@@ -191,9 +191,7 @@ impl<'a> Keeper<'a> {
         if !announce(recording, revision, users.as_ref()).await? {
             return Ok(None);
         }
-        let fingerprint = recording.trail.borrow().at(revision);
-        let fingerprint =
-            fingerprint.with_context(|| format!("revision {revision} has not arrived"))?;
+        let fingerprint = recording.fingerprint(revision)?;
         let name = job
             .bucket
             .name(recording.id, Kind::Base { revision }, snapshot.time);

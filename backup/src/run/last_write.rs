@@ -80,7 +80,7 @@ async fn prepare(recording: &Recording<'_>, known: &mut Option<Verified>) -> Res
     let verified = if let Some(verified) = known {
         verified
     } else {
-        let fingerprint = stored_fingerprint(recording)?;
+        let fingerprint = recording.fingerprint(recording.stored().revision)?;
         let Some(position) = log_position(job.cluster, 0).await? else {
             job.monitor.set_verified(None, false);
             return Ok(());
@@ -161,7 +161,7 @@ async fn advance(recording: &Recording<'_>, verified: &mut Verified) -> Result<(
     let job = recording.job;
     let seen = job.cluster.revision().await?;
     await_stored(recording, seen.cluster_id, seen.revision).await?;
-    let expected = stored_fingerprint(recording)?;
+    let expected = recording.fingerprint(recording.stored().revision)?;
     let position = log_position(job.cluster, 0).await?;
     let has_same_log = has_log_of(job.cluster, verified).await?;
     let position = (position.filter(|_| has_same_log))
@@ -215,12 +215,6 @@ async fn await_stored(recording: &Recording<'_>, cluster_id: u64, revision: i64)
     );
     recording.await_stored(revision).await;
     Ok(())
-}
-
-fn stored_fingerprint(recording: &Recording<'_>) -> Result<Fingerprint> {
-    let revision = recording.stored().revision;
-    let fingerprint = recording.trail.borrow().at(revision);
-    fingerprint.with_context(|| format!("revision {revision} has not arrived"))
 }
 
 fn fault(text: &str) -> Fault {

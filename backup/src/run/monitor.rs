@@ -1,7 +1,7 @@
 //! Shows the state of a running backup or restore: as JSON, and as metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -11,6 +11,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
@@ -80,7 +81,7 @@ impl Monitor {
     /// Forgets the previous run of this process, and returns the monitor for the next one. Clones keep showing its state.
     #[must_use]
     pub fn for_next_run(&self, order: Option<Order>) -> Self {
-        *self.facts() = Facts::default();
+        *self.facts.lock() = Facts::default();
         if let Some(order) = &order {
             self.answer(|answer| (answer.id, answer.is_preparing) = (order.id, order.prepares()));
         }
@@ -95,12 +96,12 @@ impl Monitor {
         let router = Router::new()
             .route(
                 "/status",
-                get(async |State(it): State<Self>| Json(it.facts().status())),
+                get(async |State(it): State<Self>| Json(it.facts.lock().status())),
             )
             .route(
                 "/metrics",
                 get(async |State(it): State<Self>| {
-                    ([(CONTENT_TYPE, METRICS_TYPE)], it.facts().metrics())
+                    ([(CONTENT_TYPE, METRICS_TYPE)], it.facts.lock().metrics())
                 }),
             )
             .route(
@@ -117,7 +118,7 @@ impl Monitor {
     }
 
     pub(super) fn set_phase(&self, phase: BackupPhase) {
-        self.facts().status.phase = phase;
+        self.facts.lock().status.phase = phase;
     }
 
     pub(super) fn order(&self) -> Option<&Order> {
@@ -125,15 +126,15 @@ impl Monitor {
     }
 
     pub(super) fn answer(&self, change: impl FnOnce(&mut Answer)) {
-        change(self.facts().status.order.get_or_insert_default());
+        change(self.facts.lock().status.order.get_or_insert_default());
     }
 
     pub(super) fn set_receipt(&self, receipt: Receipt) {
-        self.facts().receipt = Some(receipt);
+        self.facts.lock().receipt = Some(receipt);
     }
 
     pub(super) fn set_verified(&self, verified: Option<Verified>, is_preparing: bool) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.status.order.get_or_insert_default().is_preparing = is_preparing;
         if let Some(receipt) = &mut facts.receipt {
             receipt.verified = verified;
@@ -141,7 +142,8 @@ impl Monitor {
     }
 
     pub(super) fn has_proof(&self) -> bool {
-        self.facts()
+        self.facts
+            .lock()
             .status
             .order
             .as_ref()
@@ -158,18 +160,18 @@ impl Monitor {
     }
 
     pub(super) fn set_interval(&self, interval: Duration) {
-        self.facts().interval = interval;
+        self.facts.lock().interval = interval;
     }
 
     /// The errors of the watch and of reads stay until the next recording has made progress.
     pub(super) fn end_recording(&self) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.is_readable = false;
         facts.failing.remove(&Task::List);
     }
 
     pub(super) fn set_restored(&self, outcome: Outcome, url: &str) {
-        let status = &mut self.facts().status;
+        let status = &mut self.facts.lock().status;
         status.phase = BackupPhase::Restored;
         if let Outcome::Restored(restored) = outcome {
             status.restored = serde_json::to_value(restored).ok();
@@ -180,7 +182,7 @@ impl Monitor {
     /// Also tells the user when a task begins to fail, and when it works again.
     pub(super) fn set_error(&self, place: &Workplace, task: Task, error: Option<&anyhow::Error>) {
         let text = error.map(|error| format!("{error:#}"));
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.failures += u64::from(text.is_some());
         let before = match &text {
             Some(text) => facts.failing.insert(task, text.clone()),
@@ -199,12 +201,12 @@ impl Monitor {
     }
 
     pub(super) fn is_failing(&self, task: Task) -> bool {
-        self.facts().failing.contains_key(&task)
+        self.facts.lock().failing.contains_key(&task)
     }
 
     /// Returns true if a listing may end an error: by a person's choice, or because the retention makes room.
     pub(super) fn awaits_listing(&self) -> bool {
-        let facts = self.facts();
+        let facts = self.facts.lock();
         let is_failing = [Task::Upload, Task::Keep]
             .iter()
             .any(|task| facts.failing.contains_key(task));
@@ -212,7 +214,7 @@ impl Monitor {
     }
 
     pub(super) fn show_size(&self, catalog: &Catalog) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.stored_bytes = catalog
             .histories
             .iter()
@@ -250,7 +252,10 @@ impl Monitor {
                 history.id
             ),
         };
-        let (forks, mut facts) = (Vec::from_iter(rivals.iter().map(describe)), self.facts());
+        let (forks, mut facts) = (
+            Vec::from_iter(rivals.iter().map(describe)),
+            self.facts.lock(),
+        );
         for fork in forks.iter().skip(facts.forks.len()) {
             place.note(&format!("Warning: {fork}"));
         }
@@ -263,7 +268,7 @@ impl Monitor {
     }
 
     pub(super) fn show_downgrade(&self, place: &Workplace, fault: Option<String>) {
-        let before = std::mem::replace(&mut self.facts().downgrade, fault.clone());
+        let before = std::mem::replace(&mut self.facts.lock().downgrade, fault.clone());
         if let (None, Some(fault)) = (before, fault) {
             place.note(&format!("Warning: {fault}"));
         }
@@ -272,13 +277,13 @@ impl Monitor {
     /// Takes this process's newest point, as the store has listed it.
     pub(super) fn show_clock(&self, point: Option<&Object>) {
         let lead = point.map(|it| it.name.time.duration_since(it.stored_at));
-        self.facts().wrong_clock = lead.filter(|lead| *lead > CLOCK_LEAD_MAX).map(|lead| format!(
+        self.facts.lock().wrong_clock = lead.filter(|lead| *lead > CLOCK_LEAD_MAX).map(|lead| format!(
 "this host's clock is {} minutes ahead of the object storage's; correct the one that is wrong", lead.as_mins()));
     }
 
     pub(super) fn show_history(&self, history: &History) {
         let (span, flaws) = (history.spans().pop(), history.flaws());
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         // A history that waits for its first base restores nothing, but the one before it still does.
         let Some(span) = span else { return };
         let flaws = flaws
@@ -299,7 +304,7 @@ impl Monitor {
 
     /// The history of another cluster says nothing about this one's writes.
     pub(super) fn show_no_history(&self) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.flaws.clear();
         facts.forks.clear();
         facts.downgrade = None;
@@ -311,22 +316,18 @@ impl Monitor {
     }
 
     pub(super) fn show_care(&self, care: &Care, is_readable: bool) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         (facts.damage, facts.is_readable) = (care.damage().cloned().collect(), is_readable);
     }
 
     pub(super) fn count_written(&self, bytes: u64) {
-        let mut facts = self.facts();
+        let mut facts = self.facts.lock();
         facts.written_bytes += bytes;
         facts.stored_bytes += bytes;
     }
 
     pub(super) fn count_history(&self) {
-        self.facts().histories_begun += 1;
-    }
-
-    fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock().histories_begun += 1;
     }
 }
 

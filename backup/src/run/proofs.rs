@@ -64,7 +64,7 @@ pub(super) fn reporting(
         monitor: job.monitor.clone(),
         warnings,
     };
-    let place = Workplace::new(job.place.dir().to_owned(), Arc::new(reporter))?;
+    let place = Workplace::new(job.place.dir.clone(), Arc::new(reporter))?;
     Ok((place, receiver))
 }
 
@@ -142,9 +142,7 @@ async fn try_restore(job: &Job<'_>, order: &Order) -> Result<Proof> {
         revision: restored.revision,
         time: restored.time,
         new_revision: restored.new_revision,
-        keys: restored.keys,
-        leases: restored.leases,
-        users: restored.users,
+        written: restored.written,
         bytes,
         warnings: warnings.try_iter().take(WARNINGS_MAX).collect(),
     })

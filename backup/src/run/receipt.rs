@@ -12,6 +12,7 @@ use crate::bucket::Bucket;
 use crate::catalog::History;
 use crate::fault::Fault;
 use crate::name::{AuthStamp, Kind};
+use crate::replay::Written;
 use crate::workplace::Workplace;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -32,9 +33,8 @@ pub(super) struct Proof {
     pub(super) revision: i64,
     pub(super) time: Timestamp,
     pub(super) new_revision: i64,
-    pub(super) keys: u64,
-    pub(super) leases: u64,
-    pub(super) users: u64,
+    #[serde(flatten)]
+    pub(super) written: Written,
     pub(super) bytes: u64,
     pub(super) warnings: Vec<String>,
 }

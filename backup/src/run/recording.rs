@@ -228,6 +228,11 @@ impl<'a> Recording<'a> {
         self.care.borrow()
     }
 
+    pub(super) fn fingerprint(&self, revision: i64) -> Result<Fingerprint> {
+        let fingerprint = self.trail.borrow().at(revision);
+        fingerprint.with_context(|| format!("revision {revision} has not arrived"))
+    }
+
     pub(super) fn change_care(&self, change: impl FnOnce(&mut Care)) {
         change(&mut self.care.borrow_mut());
         self.show();

@@ -1,10 +1,10 @@
 //! The options that name a user, as etcdctl has them.
 
-use std::fmt;
-
 use clap::{Arg, Args};
 
-#[derive(Args)]
+// Either field may contain the password.
+#[derive(Args, derive_more::Debug)]
+#[debug("LoginArgs {{ .. }}")]
 pub(crate) struct LoginArgs {
     /// The user to log in as if the cluster rejects the request without a login. The user needs the
     /// role root. Without a password, the command prompts for one on a terminal.
@@ -24,13 +24,6 @@ pub(crate) struct LoginArgs {
         allow_hyphen_values = true
     )]
     pub(crate) password: Option<String>,
-}
-
-/// Either field may contain the password.
-impl fmt::Debug for LoginArgs {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LoginArgs").finish_non_exhaustive()
-    }
 }
 
 pub(super) fn describe_user(arg: Arg) -> Arg {

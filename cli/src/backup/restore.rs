@@ -13,7 +13,7 @@ use raftery_client::{Purpose, Session};
 use super::shared;
 use crate::args::{FileArgs, RestoreArgs, program};
 use crate::output::{count, print, refuse_neighbours};
-use crate::part_file::{Appender, PartFile};
+use crate::part_file::PartFile;
 use crate::progress::Progress;
 use crate::target::Target;
 use crate::{login, signals};
@@ -78,15 +78,8 @@ async fn into_file(
         let place = progress.workplace(files.scratch_dir.as_deref())?;
         let file =
             PartFile::create(path).with_context(|| format!("cannot write {}", path.display()))?;
-        let (restored, _) = restore::into_file(
-            bucket,
-            &place,
-            choice(args),
-            selection.clone(),
-            file.appender()?,
-            Appender::append,
-        )
-        .await?;
+        let (keys, append) = (selection.clone(), file.appender()?);
+        let restored = restore::into_file(bucket, &place, choice(args), keys, append).await?;
         selection.as_ref().map(refuse_neighbours).transpose()?;
         progress.wait("Syncing the file");
         file.commit().map(|()| restored)
@@ -196,8 +189,8 @@ fn describe(restored: &Restored) -> String {
         restored.revision,
         restored.history,
         restored.time,
-        count(restored.keys, "key"),
-        count(restored.leases, "lease"),
-        count(restored.users, "user"),
+        count(restored.written.keys, "key"),
+        count(restored.written.leases, "lease"),
+        count(restored.written.users, "user"),
     )
 }

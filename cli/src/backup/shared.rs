@@ -15,7 +15,6 @@ use crate::output::printable;
 use crate::progress::Progress;
 use crate::target::Target;
 
-/// Opens a backup with its keys.
 pub(crate) fn open(url: &str, key_file: Option<&Path>, if_absent: IfAbsent) -> Result<Bucket> {
     let keys = key_file.map(Keys::load).transpose()?;
     Bucket::open(url, keys.unwrap_or_default(), if_absent).inspect(warn)

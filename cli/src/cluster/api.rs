@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::upgrade::Upgraded;
@@ -39,19 +40,13 @@ pub(super) struct ClusterApi {
     namespace: String,
     /// The part of a path that restricts a list to the namespace. Empty if lists cover all namespaces.
     scope: String,
-    url: String,
+    pub(super) url: String,
     server: String,
 }
 
 #[derive(Deserialize)]
 struct List<T> {
     items: Option<Vec<T>>,
-}
-
-/// A successful response.
-struct Answer {
-    body: hyper::body::Bytes,
-    date: Option<Timestamp>,
 }
 
 impl ClusterApi {
@@ -83,10 +78,6 @@ impl ClusterApi {
         })
     }
 
-    pub(super) fn url(&self) -> &str {
-        &self.url
-    }
-
     /// Returns the RaftClusters, and the time on the server's clock.
     pub(super) async fn list(&self) -> Result<(Namespace, Timestamp)> {
         self.list_matching(None).await
@@ -105,7 +96,7 @@ impl ClusterApi {
                 .uri()
                 .to_string();
         }
-        let answer = match self.in_time(self.get(&path)).await? {
+        let (body, date) = match self.in_time(self.get(&path)).await? {
             Ok(answer) => answer,
             Err(kube::Error::Api(status)) if status.code == 404 => bail!(
                 "{} does not know RaftClusters; install the Raftery Helm chart with its CRD, or \
@@ -114,13 +105,13 @@ impl ClusterApi {
             ),
             Err(error) => return Err(self.explain(error)),
         };
-        let list: List<RaftCluster> = serde_json::from_slice(&answer.body)
+        let list: List<RaftCluster> = serde_json::from_slice(&body)
             .context("cannot parse the RaftClusters; use the same version as the operator")?;
         let namespace = Namespace {
             name: self.namespace.clone(),
             clusters: list.items.unwrap_or_default(),
         };
-        Ok((namespace, answer.date.unwrap_or_else(Timestamp::now)))
+        Ok((namespace, date.unwrap_or_else(Timestamp::now)))
     }
 
     /// Returns the text at a path of the namespace.
@@ -128,7 +119,7 @@ impl ClusterApi {
         let answer = self
             .in_time(self.get(&format!("/{group}{}/{path}", self.scope)))
             .await?;
-        let body = answer.map_err(|error| self.explain(error))?.body;
+        let (body, _) = answer.map_err(|error| self.explain(error))?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -245,7 +236,7 @@ impl ClusterApi {
     async fn try_read<T: DeserializeOwned>(&self, path: &str) -> Reading<Option<T>> {
         let answer = timeout(EVIDENCE_TIMEOUT, self.get(path)).await;
         match answer.map_err(|_| format!("no response within {} s", EVIDENCE_TIMEOUT.as_secs()))? {
-            Ok(answer) => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
+            Ok((body, _)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
             Err(kube::Error::Api(status)) if status.code == 403 => {
                 Err("you have no permission to read that".to_owned())
@@ -255,7 +246,7 @@ impl ClusterApi {
     }
 
     /// Unlike kube's own calls, this one keeps the header `Date`.
-    async fn get(&self, path: &str) -> Result<Answer, kube::Error> {
+    async fn get(&self, path: &str) -> Result<(Bytes, Option<Timestamp>), kube::Error> {
         let request = hyper::Request::get(path).body(Vec::new().into());
         let request = request.map_err(kube::Error::HttpError)?;
         let (head, body) = self.send(request).await?.into_parts();
@@ -263,7 +254,7 @@ impl ClusterApi {
         let date = head.headers.get("date");
         let date =
             date.and_then(|date| DateTimeParser::new().parse_timestamp(date.as_bytes()).ok());
-        Ok(Answer { body, date })
+        Ok((body, date))
     }
 
     /// Turns a refusal of the server into an error.

@@ -41,7 +41,7 @@ pub(crate) async fn run(EnvArgs { dir, user, target }: EnvArgs) -> Result<()> {
             Some(dir) => dir.clone(),
             None => std::env::home_dir()
                 .context("cannot find your home directory; choose a directory with --dir")?
-                .join(default_dir(api.url(), &cluster.metadata, user)),
+                .join(default_dir(&api.url, &cluster.metadata, user)),
         };
         Ok(std::path::absolute(dir)?)
     };

@@ -2,7 +2,6 @@
 //! are ignored, because the operator may have another version.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use jiff::Timestamp;
 use raftery_config::shell_quote;
@@ -28,8 +27,9 @@ use serde_json::Value;
 /// The default of `spec.replicas`.
 const DEFAULT_REPLICAS: u32 = 3;
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, derive_more::Display)]
 #[serde(default)]
+#[display("RaftCluster {}/{}", metadata.namespace, metadata.name)]
 pub(super) struct RaftCluster {
     pub(super) metadata: Metadata,
     pub(super) spec: Spec,
@@ -154,8 +154,9 @@ struct OperatorNotes {
     takeover: Option<IgnoredAny>,
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize, derive_more::Display)]
 #[serde(default)]
+#[display("{reason}: {message}")]
 pub(super) struct Condition {
     #[serde(rename = "type")]
     pub(super) kind: String,
@@ -343,16 +344,6 @@ impl RaftCluster {
     }
 }
 
-impl fmt::Display for RaftCluster {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "RaftCluster {}/{}",
-            self.metadata.namespace, self.metadata.name
-        )
-    }
-}
-
 impl Spec {
     /// Returns the version as the status spells it.
     pub(super) fn version(&self) -> Option<&str> {
@@ -403,11 +394,5 @@ impl Condition {
             QUOTAS_APPLIED if self.reason == NEEDS_ATTENTION => false,
             _ => self.status == "True" && !self.is_ca_rotation(),
         }
-    }
-}
-
-impl fmt::Display for Condition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.reason, self.message)
     }
 }

@@ -9,7 +9,7 @@ use raftery_proto::mvccpb::KeyValue;
 
 use super::client::Client;
 use super::json;
-use crate::args::{ClientArgs, GetArgs, WriteOut};
+use crate::args::{ClientArgs, WriteOut};
 use crate::output::{escape_controls, escape_key, printable_lines};
 use crate::progress::Progress;
 
@@ -30,11 +30,11 @@ impl Printer {
         Self::with(args, false, false)
     }
 
-    pub(super) fn for_get(args: &GetArgs) -> Result<Self> {
-        Self::with(&args.client, args.print_value_only, args.count_only)
-    }
-
-    fn with(args: &ClientArgs, is_value_only: bool, is_count_only: bool) -> Result<Self> {
+    pub(super) fn with(
+        args: &ClientArgs,
+        is_value_only: bool,
+        is_count_only: bool,
+    ) -> Result<Self> {
         ensure!(
             args.output != WriteOut::Fields || is_count_only,
             "the output format fields is supported only for `get --count-only`; use -w json"

@@ -74,7 +74,6 @@ pub(super) fn row_cells(columns: &[&str], document: &Document) -> Vec<Value> {
     columns.iter().map(cell).collect()
 }
 
-/// Formats a cell for CSV.
 pub(super) fn format_csv_cell(cell: &Value) -> String {
     match cell {
         Value::Null => String::new(),

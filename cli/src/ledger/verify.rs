@@ -1,7 +1,6 @@
 //! `raftery ledger verify`: compares a node's ledger with MongoDB.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use anyhow::Result;
 use mongodb::bson::{Bson, Document};
@@ -41,20 +40,29 @@ struct Verification {
 }
 
 /// A contradiction within the ledger, or between ledger and MongoDB.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
 #[serde(tag = "what", rename_all = "snake_case")]
 enum Difference {
     /// The hash of a batch does not match the batch and the hash before it.
+    #[display(
+        "broken chain: the hash of the batch at index {index} does not match the batch before it"
+    )]
     BrokenChain { index: u64 },
     /// MongoDB lacks a document of an exported batch.
+    #[display("missing in {_0}")]
     Missing(Place),
     /// A document differs from the one that its batch produces.
+    #[display("changed in {place} ({})", match has_valid_hash {
+        true => "its own hash is valid, so it was written for a different batch",
+        false => "its own hash is invalid, so it was edited after the export",
+    })]
     Changed {
         #[serde(flatten)]
         place: Place,
         has_valid_hash: bool,
     },
     /// MongoDB has a document of this cluster that belongs to no batch.
+    #[display("foreign in {collection}: document {id} belongs to no batch")]
     Foreign {
         collection: &'static str,
         id: String,
@@ -62,48 +70,12 @@ enum Difference {
 }
 
 /// The collection of a document, and its position in the ledger.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display("{collection}: index {index}, ordinal {ordinal}")]
 struct Place {
     collection: &'static str,
     index: u64,
     ordinal: u64,
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (index, ordinal) = (self.index, self.ordinal);
-        write!(f, "{}: index {index}, ordinal {ordinal}", self.collection)
-    }
-}
-
-impl fmt::Display for Difference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::BrokenChain { index } => write!(
-                f,
-                "broken chain: the hash of the batch at index {index} does not match the batch before it"
-            ),
-            Self::Missing(place) => write!(f, "missing in {place}"),
-            Self::Changed {
-                place,
-                has_valid_hash,
-            } => write!(
-                f,
-                "changed in {place} ({})",
-                if *has_valid_hash {
-                    "its own hash is valid, so it was written for a different batch"
-                } else {
-                    "its own hash is invalid, so it was edited after the export"
-                }
-            ),
-            Self::Foreign { collection, id } => {
-                write!(
-                    f,
-                    "foreign in {collection}: document {id} belongs to no batch"
-                )
-            }
-        }
-    }
 }
 
 pub(super) async fn run(node: &Node, output: Output, mongodb: &Mongodb) -> Result<bool> {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Context, Result, ensure};
-use raftery_etcd_file::Record;
+use raftery_etcd_file::{Buckets, Record};
 use raftery_import::Unpacker;
 use serde::Serialize;
 

@@ -14,7 +14,7 @@ use raftery_proto::imports::import_client::ImportClient;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
 
-use crate::client::reads::{Seen, read_compact_revision, read_revision};
+use crate::client::reads::{ANY_KEY, Seen, read_revision};
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 
@@ -47,7 +47,8 @@ impl Watch {
     ) -> Result<Self, Status> {
         let open = async |channel: Authorized| {
             let seen = read_revision(&channel).await?;
-            let compact_revision = read_compact_revision(&channel, -1).await?;
+            let compact_revision =
+                raftery_client::compact_revision(&channel, ANY_KEY.into(), -1).await?;
             let has_fragments = needs_fragments || is_raftery(&channel).await;
             let all = pb::WatchCreateRequest {
                 key: [0][..].into(),
