@@ -25,8 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         // Values and entries are slices of what arrived, not copies.
         .bytes(".")
-        // Released with these traits, which prost omits for a message with repeated messages.
-        .message_attribute("GetBootstrapInfoResponse", "#[derive(Eq, Hash)]")
+        .include_file("packages.rs")
         .codec_path("crate::codec::LeanCodec")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

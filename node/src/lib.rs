@@ -61,8 +61,7 @@ pub fn main() -> ExitCode {
         arguments.remove(1);
     }
     let reset = ResetOrder::take(&mut arguments);
-    let parsed =
-        raftery_config::parse_keeping(arguments, std::env::vars_os(), &kept_overrides::is_kept);
+    let parsed = raftery_config::parse(arguments, std::env::vars_os(), &kept_overrides::is_kept);
     let (config, ignored) = match parsed {
         Ok(Invocation::Run { config, ignored }) => (*config, ignored),
         Ok(Invocation::Print(text)) => {

@@ -50,7 +50,6 @@ impl AdminService {
         }
     }
 
-    /// Returns Raft's status, or an error unless this member is the leader.
     fn leader_status(&self) -> Result<Raft, Status> {
         let raft = self
             .handle

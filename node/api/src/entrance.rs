@@ -71,7 +71,6 @@ pub(crate) struct Entrance {
     places: StreamPlaces,
     /// Cancelled when the connection has got GOAWAY because the member sheds clients.
     sent_away: CancellationToken,
-    /// The login of the connection's certificate.
     certificate: Login,
     meters: Arc<ConnectionMeters>,
 }

@@ -82,7 +82,9 @@ impl EtcdServices {
         let kv_server = KvServer::from_arc(Arc::clone(&kv))
             .max_decoding_message_size(message_bytes_max)
             .max_encoding_message_size(ANSWER_BYTES_MAX);
-        let cluster = ClusterServer::new(cluster::ClusterService::new(handle.clone()));
+        let cluster = ClusterServer::new(cluster::ClusterService {
+            handle: handle.clone(),
+        });
         let leases = lease_routes(unread.clone());
         let contests = contest::Contests::new(member.clone());
         let locks = LockServer::new(lock::LockService(contests.clone()))
@@ -93,7 +95,9 @@ impl EtcdServices {
             .max_decoding_message_size(message_bytes_max);
         let elections = ElectionServer::new(election::ElectionService(contests, unread))
             .max_decoding_message_size(message_bytes_max);
-        let maintenance = maintenance::MaintenanceService::new(handle.clone());
+        let maintenance = maintenance::MaintenanceService {
+            handle: handle.clone(),
+        };
         let import = ImportServer::new(import::ImportService(handle.clone()))
             .max_decoding_message_size(COMMAND_BYTES_MAX);
         let others = leases
@@ -106,9 +110,9 @@ impl EtcdServices {
             .add_service(UpgradeServer::new(upgrade::UpgradeService))
             .add_service(locks)
             .add_service(elections)
-            .add_service(HealthServer::new(health::HealthService::new(
-                handle.clone(),
-            )))
+            .add_service(HealthServer::new(health::HealthService {
+                handle: handle.clone(),
+            }))
             .add_service(AuthServer::new(auth::AuthService(logins)))
             .into_axum_router()
             .layer(map_response(async |response| large::to_axum(response)))
@@ -121,7 +125,6 @@ impl EtcdServices {
         }
     }
 
-    /// Passes a call to its service.
     pub(crate) async fn call(
         &self,
         method: &Method,
@@ -145,13 +148,11 @@ fn lease_routes(unread: UnreadAnswers) -> Routes {
     Routes::new(leases)
 }
 
-/// Returns the client of a call.
 fn client_of<M>(request: &tonic::Request<M>) -> Result<Client, Status> {
     let client = request.extensions().get::<Client>().cloned();
     client.ok_or_else(|| Status::internal("internal error: the request has bypassed admission"))
 }
 
-/// Returns the client and the message of a call.
 fn open<M>(request: tonic::Request<M>) -> Result<(Client, M), Status> {
     Ok((client_of(&request)?, request.into_inner()))
 }

@@ -154,7 +154,6 @@ fn probe_response(is_ok: bool) -> (StatusCode, &'static str) {
     }
 }
 
-/// Query parameters of `/health`.
 #[derive(Debug, PartialEq, Eq)]
 struct HealthQuery {
     /// Checks this member only, so that no leader is needed.
@@ -269,7 +268,6 @@ struct LedgerQuery {
     /// Raft index of the first batch in the answer.
     #[serde(default)]
     from: u64,
-    /// Limit on the number of batches.
     limit: Option<usize>,
     /// Number of the newest batches to return, instead of the batches from an index on.
     last: Option<usize>,

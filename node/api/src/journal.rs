@@ -4,9 +4,10 @@ pub(crate) mod failures;
 mod slow_log;
 mod slowest;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use raftery_config::NodeConfig;
 use raftery_proto::insight as pb;
 
@@ -20,7 +21,7 @@ pub(crate) struct Journal {
     log: Arc<SlowLog>,
     slowest: Mutex<Slowest>,
     /// The failures since the last sample.
-    failures: Mutex<Tally>,
+    pub(crate) failures: Mutex<Tally>,
 }
 
 impl Journal {
@@ -36,25 +37,17 @@ impl Journal {
     /// Logs a slow request. If `is_listed`, it can also appear in [`Journal::slowest`].
     pub(crate) fn add_slow(&self, request: pb::SlowRequest, is_listed: bool) {
         if is_listed {
-            lock(&self.slowest).add(Instant::now(), &request);
+            self.slowest.lock().add(Instant::now(), &request);
         }
         self.log.add(request);
     }
 
     pub(crate) fn slowest(&self) -> Vec<pb::SlowRequest> {
-        lock(&self.slowest).list(Instant::now())
-    }
-
-    pub(crate) fn failures(&self) -> MutexGuard<'_, Tally> {
-        lock(&self.failures)
+        self.slowest.lock().list(Instant::now())
     }
 }
 
 pub(crate) fn unix_ms(time: SystemTime) -> u64 {
     let since_1970 = time.duration_since(UNIX_EPOCH);
     since_1970.unwrap_or_default().as_millis() as u64
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of the lock panics")
 }

@@ -43,7 +43,6 @@ use crate::entrance::Entrance;
 use crate::methods::{Kind, METHODS, Method, Service};
 use crate::server::http1::Http1Link;
 
-/// The gateway of a node.
 pub(crate) struct Gateway {
     /// By their paths below `/v3/`.
     routes: HashMap<&'static str, Route>,

@@ -14,7 +14,6 @@ use self::Service::{
 /// Size limit for requests of the Lease service, which contain only numbers.
 pub(crate) const LEASE_MESSAGE_BYTES_MAX: usize = 4 << 10;
 
-/// A gRPC method.
 #[derive(Debug)]
 pub(crate) struct Method {
     pub(crate) service: Service,
@@ -177,12 +176,10 @@ const fn row(
 }
 
 impl Method {
-    /// Returns the method with this gRPC path.
     pub(crate) fn find(path: &str) -> Option<&'static Self> {
         METHODS.iter().find(|method| method.path == path)
     }
 
-    /// Returns its position in [`METHODS`].
     pub(crate) fn position(&self) -> usize {
         let position = METHODS.element_offset(self);
         position.expect("each method is a row of the table")

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use futures::Stream;
 use raftery_config::ClusterStart;
 use raftery_proto::peer::{self as proto, peer_server};
-use raftery_raft::{LogIndex, MemberId};
+use raftery_raft::MemberId;
 use raftery_replica::RunningMember;
-use raftery_replica::grpc_status::to_status;
 use raftery_replica::handle::Handle;
 use raftery_replica::transport::{Lane, RefusedCalls, membership_codec, names_url, next_frame};
 use raftery_state::command::Command;
@@ -148,14 +147,16 @@ impl peer_server::Peer for PeerService {
             Some(Forwarded::ConfChange(change)) => {
                 let change = membership_codec::decode_change(change)
                     .map_err(|e| Status::invalid_argument(e.to_string()))?;
-                let changed = self.handle.membership().change_membership_for(change).await;
-                LogIndex(changed.map_err(|e| to_status(&e))?)
+                self.handle
+                    .membership()
+                    .change_membership_for(change)
+                    .await?
             }
             None => {
                 return Err(Status::invalid_argument("the forwarded request is missing"));
             }
         };
-        Ok(Response::new(proto::ForwardResponse { index: index.0 }))
+        Ok(Response::new(proto::ForwardResponse { index }))
     }
 
     type InstallSnapshotStream = ProgressStream;
@@ -210,8 +211,7 @@ impl peer_server::Peer for PeerService {
             incarnation: caller.incarnation,
             peer_urls,
         };
-        let bound = self.handle.bind_disk(command).await;
-        let id = bound.map_err(|error| to_status(&error))?;
+        let id = self.handle.bind_disk(command).await?;
         Ok(Response::new(proto::JoinResponse {
             cluster_id: running.me.cluster_id,
             lineage: running.me.lineage,
@@ -290,8 +290,7 @@ impl peer_server::Peer for PeerService {
         gate.check_cluster(request.cluster_id, request.lineage)?;
         // Its hash would make the leader raise the alarm CORRUPT, which stops all writes.
         self.handle.check_not_quarantined()?;
-        let hashed = self.handle.hash_keys_for_peer(request.revision).await;
-        let hash = hashed.map_err(|error| to_status(&error))?;
+        let hash = self.handle.hash_latest_keys(request.revision).await?;
         Ok(Response::new(proto::HashKeysResponse {
             hash: hash.hash,
             compact_revision: hash.compact_revision,

@@ -57,12 +57,10 @@ pub trait Services: Clone + Send + Sync + 'static {
     fn sends_away(&self, path: &str) -> bool;
 
     /// Returns the memory of this connection, if it counts towards a limit.
-    fn connection_memory(&self) -> Option<&Arc<ConnectionMemory>> {
-        None
-    }
+    fn connection_memory(&self) -> Option<&Arc<ConnectionMemory>>;
 
     /// Ends those streams of this connection that its client resumes on its next one.
-    fn move_streams(&self) {}
+    fn move_streams(&self);
 
     /// Answers a request.
     fn call(

@@ -13,7 +13,6 @@ const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(300);
 /// The longest lifetime of a JWT, 136 years. No clock overflows if it is added.
 const JWT_TTL_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 const BCRYPT_COST_DEFAULT: u32 = 10;
-/// The costs that bcrypt defines.
 const BCRYPT_COSTS: RangeInclusive<u32> = 4..=31;
 /// The values of `sign-method` with which etcd starts.
 const SIGN_METHODS: [&str; 13] = [

@@ -1,6 +1,5 @@
 //! Automatic compaction: `--auto-compaction-mode` and `--auto-compaction-retention`.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -12,21 +11,13 @@ use crate::error::{ConfigError, ValueError};
 use crate::values::CompactionMode;
 
 /// The value of `--auto-compaction-retention`. The meaning of a number depends on the mode.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay, derive_more::Display)]
 pub enum CompactionRetention {
     /// Hours, or revisions.
     Number(u64),
     /// A duration with a unit.
+    #[display("{}", humantime::format_duration(*_0))]
     Duration(Duration),
-}
-
-impl fmt::Display for CompactionRetention {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(number) => number.fmt(f),
-            Self::Duration(duration) => humantime::format_duration(*duration).fmt(f),
-        }
-    }
 }
 
 impl FromStr for CompactionRetention {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::ValueError;
-use crate::url::{split_list, write_comma_separated};
+use crate::url::split_list;
 use crate::values::parse_switch;
 
 /// Compares the members' data after compactions.
@@ -89,7 +89,7 @@ impl fmt::Display for FeatureGates {
             .iter()
             .map(|(name, is_on)| format!("{name}={is_on}"))
             .collect();
-        write_comma_separated(f, &gates)
+        f.write_str(&gates.join(","))
     }
 }
 

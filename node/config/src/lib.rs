@@ -60,7 +60,7 @@ pub use names::Names;
 pub use node_config::{NodeConfig, check_new_name};
 pub use old_urls::modernize_url;
 pub use options::Options;
-pub use parse::{Invocation, parse, parse_keeping};
+pub use parse::{Invocation, parse};
 pub use releases::{UpgradeDelay, oldest_release};
 pub use remedy::{BUMP_FLAG, FORCED_LINEAGE_FILE, Remedy, SET_ASIDE_FILE, shell_path, shell_quote};
 pub use tls::{

@@ -9,9 +9,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::ValueError;
 use crate::old_urls::modernize_url;
-use crate::url::{
-    check_socket_path, has_tls, socket_text, split_list, split_url, write_comma_separated,
-};
+use crate::url::{check_socket_path, comma_separated, has_tls, socket_text, split_list, split_url};
 
 /// A URL to listen on: `http[s]://address:port` with an IP address or `localhost`, or `unix[s]://path`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -30,11 +28,12 @@ enum Place {
 }
 
 /// The address that a socket is bound to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
 pub enum ListenAddress<'a> {
     /// With port 0, the system selects a free port.
     Tcp(SocketAddr),
     /// The file of a Unix socket.
+    #[display("{}", _0.display())]
     Unix(&'a Path),
 }
 
@@ -116,15 +115,6 @@ impl ListenUrl {
     }
 }
 
-impl fmt::Display for ListenAddress<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(address) => address.fmt(f),
-            Self::Unix(path) => path.display().fmt(f),
-        }
-    }
-}
-
 impl fmt::Display for ListenUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let s = if self.is_https { "s" } else { "" };
@@ -161,7 +151,10 @@ impl FromStr for ListenUrl {
 }
 
 /// URLs to listen on, separated by commas. As in etcd, the list may be empty and may repeat a URL.
-#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
+#[derive(
+    Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr, derive_more::Display,
+)]
+#[display("{}", comma_separated(_0))]
 pub struct ListenUrls(pub Vec<ListenUrl>);
 
 impl FromStr for ListenUrls {
@@ -175,12 +168,6 @@ impl FromStr for ListenUrls {
             }
         }
         Ok(Self(urls))
-    }
-}
-
-impl fmt::Display for ListenUrls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_comma_separated(f, &self.0)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Where the log goes: `--log-outputs` and the rotation of its file.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -9,7 +8,7 @@ use serde_with::{DeserializeFromStr, SerializeDisplay};
 
 use crate::error::{ConfigError, ValueError};
 use crate::names::Names;
-use crate::url::{split_list, write_comma_separated};
+use crate::url::{comma_separated, split_list};
 use crate::values::{LogFormat, LogLevel};
 
 /// The settings of the log.
@@ -37,28 +36,22 @@ impl LogConfig {
 }
 
 /// A destination of log lines.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum LogOutput {
     /// Standard error. Under systemd, that is the journal.
+    #[display("stderr")]
     Stderr,
     /// Standard output.
+    #[display("stdout")]
     Stdout,
     /// A file, to which lines are appended.
+    #[display("{}", _0.display())]
     File(PathBuf),
 }
 
-impl fmt::Display for LogOutput {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stderr => f.write_str("stderr"),
-            Self::Stdout => f.write_str("stdout"),
-            Self::File(path) => path.display().fmt(f),
-        }
-    }
-}
-
 /// Destinations of log lines, separated by commas, each one once.
-#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, derive_more::Display)]
+#[display("{}", comma_separated(_0))]
 pub struct LogOutputs(pub Vec<LogOutput>);
 
 impl LogOutputs {
@@ -83,12 +76,6 @@ impl FromStr for LogOutputs {
     }
 }
 
-impl fmt::Display for LogOutputs {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_comma_separated(f, &self.0)
-    }
-}
-
 impl<'de> Deserialize<'de> for LogOutputs {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let mut outputs = Self::default();
@@ -102,7 +89,12 @@ impl<'de> Deserialize<'de> for LogOutputs {
 
 /// How the log file is rotated, from the JSON of `--log-rotation-config-json`. Other fields of etcd's
 /// (`localtime`, `compress`) have no effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay, DeserializeFromStr)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay, DeserializeFromStr, derive_more::Display,
+)]
+#[display(
+    r#"{{"maxsize": {size_mib_max}, "maxage": {age_days_max}, "maxbackups": {backups_max}}}"#
+)]
 pub struct LogRotation {
     /// Size in MiB at which a new file is begun.
     pub size_mib_max: u64,
@@ -144,20 +136,6 @@ impl FromStr for LogRotation {
             age_days_max: json.maxage.unwrap_or(default.age_days_max),
             backups_max: json.maxbackups.unwrap_or(default.backups_max),
         })
-    }
-}
-
-impl fmt::Display for LogRotation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            size_mib_max: size,
-            age_days_max: age,
-            backups_max: backups,
-        } = self;
-        write!(
-            f,
-            r#"{{"maxsize": {size}, "maxage": {age}, "maxbackups": {backups}}}"#
-        )
     }
 }
 

@@ -21,6 +21,7 @@ use crate::names::Names;
 use crate::options::Options;
 use crate::releases::UpgradeDelay;
 use crate::tls::TlsConfig;
+use crate::tls::given_path;
 use crate::url::Urls;
 use crate::values::{LogFormat, LogLevel, ShedClients};
 
@@ -207,10 +208,6 @@ fn log_of(options: &Options) -> LogConfig {
 pub(crate) fn data_dir_of(options: &Options) -> PathBuf {
     let name = options.name.as_deref().unwrap_or(NAME_DEFAULT);
     given_path(&options.data_dir).unwrap_or_else(|| format!("{name}.etcd").into())
-}
-
-fn given_path(path: &Option<PathBuf>) -> Option<PathBuf> {
-    path.clone().filter(|path| !path.as_os_str().is_empty())
 }
 
 /// As in etcd, an empty list of hosts permits all.

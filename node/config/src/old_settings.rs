@@ -64,7 +64,6 @@ const SWITCHES: [(&str, Fate); 11] = [
     ("next-cluster-version-compatible", Fate::Ignored),
 ];
 
-/// Flags that take a value.
 const VALUED: [(&str, Fate); 28] = [
     ("discovery", Fate::Unsupported(DISCOVERY)),
     ("discovery-proxy", Fate::Unsupported(DISCOVERY)),

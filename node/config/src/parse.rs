@@ -139,16 +139,10 @@ impl Settings {
 
 /// Parses the process's arguments (starting with its name), its environment variables, and the
 /// configuration file if one is given.
-pub fn parse(
-    args: impl IntoIterator<Item = OsString>,
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Invocation, UsageError> {
-    parse_keeping(args, variables, &|_, _| false)
-}
-
-/// Like [`parse`], but uses an override that weakens the file's TLS if `is_kept` holds for the data directory and the
+///
+/// Uses an override that weakens the file's TLS if `is_kept` holds for the data directory and the
 /// name of the setting.
-pub fn parse_keeping(
+pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     variables: impl IntoIterator<Item = (OsString, OsString)>,
     is_kept: &dyn Fn(&Path, &str) -> bool,

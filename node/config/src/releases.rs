@@ -21,7 +21,7 @@ pub fn oldest_release(cluster_version: u32) -> &'static str {
 }
 
 /// The value of `--upgrade-delay`: a duration, or `never`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, SerializeDisplay, derive_more::From)]
 pub struct UpgradeDelay(Duration);
 
 impl UpgradeDelay {
@@ -32,12 +32,6 @@ impl UpgradeDelay {
     #[must_use]
     pub fn period(self) -> Duration {
         self.0
-    }
-}
-
-impl From<Duration> for UpgradeDelay {
-    fn from(period: Duration) -> Self {
-        Self(period)
     }
 }
 

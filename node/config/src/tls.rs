@@ -103,13 +103,13 @@ fn client_port(
         .chain([&options.listen_metrics_urls])
         .find_map(https_url);
     let files = files("", &options.cert_file, &options.key_file)?;
-    let trusted_ca_file = path(&options.trusted_ca_file);
+    let trusted_ca_file = given_path(&options.trusted_ca_file);
     let port = PortTlsConfig {
         certificate: source(options, files, options.auto_tls, https_url)?,
         requires_client_certificate: trusted_ca_file.is_some()
             || options.client_cert_auth == Some(true),
         trusted_ca_file,
-        crl_file: path(&options.client_crl_file),
+        crl_file: given_path(&options.client_crl_file),
         allowed_common_names: names(&options.client_cert_allowed_cn),
         allowed_hostnames: names(&options.client_cert_allowed_hostname),
         ..PortTlsConfig::default()
@@ -125,7 +125,7 @@ fn peer_port(
 ) -> Result<Option<PortTlsConfig>, ConfigError> {
     let urls = &options.listen_peer_urls;
     let own_files = files("peer-", &options.peer_cert_file, &options.peer_key_file)?;
-    let trusted_ca_file = path(&options.peer_trusted_ca_file);
+    let trusted_ca_file = given_path(&options.peer_trusted_ca_file);
     let authenticates = trusted_ca_file.is_some() || options.peer_client_cert_auth == Some(true);
     let port = PortTlsConfig {
         certificate: source(options, own_files, options.peer_auto_tls, https_url(urls))?,
@@ -135,7 +135,7 @@ fn peer_port(
             &options.peer_client_key_file,
         )?,
         trusted_ca_file,
-        crl_file: path(&options.peer_crl_file),
+        crl_file: given_path(&options.peer_crl_file),
         requires_client_certificate: authenticates,
         allowed_common_names: names(&options.peer_cert_allowed_cn),
         allowed_hostnames: names(&options.peer_cert_allowed_hostname),
@@ -153,7 +153,7 @@ fn peer_port(
 
 fn admin_port(options: &Options) -> Result<Option<PortTlsConfig>, ConfigError> {
     let files = files("admin-", &options.admin_cert_file, &options.admin_key_file)?;
-    let trusted_ca_file = path(&options.admin_trusted_ca_file);
+    let trusted_ca_file = given_path(&options.admin_trusted_ca_file);
     match (
         https_url(&options.listen_admin_urls),
         files,
@@ -246,7 +246,7 @@ fn files(
     certificate: &Option<PathBuf>,
     key: &Option<PathBuf>,
 ) -> Result<Option<CertificateFiles>, ConfigError> {
-    match (path(certificate), path(key)) {
+    match (given_path(certificate), given_path(key)) {
         (Some(certificate), Some(key)) => Ok(Some(CertificateFiles { certificate, key })),
         (None, None) => Ok(None),
         _ => Err(ConfigError::CertificateOrKeyMissing { prefix }),
@@ -254,7 +254,7 @@ fn files(
 }
 
 /// As in etcd, an empty path is the same as none.
-fn path(given: &Option<PathBuf>) -> Option<PathBuf> {
+pub(crate) fn given_path(given: &Option<PathBuf>) -> Option<PathBuf> {
     given.clone().filter(|path| !path.as_os_str().is_empty())
 }
 

@@ -99,26 +99,21 @@ pub(crate) fn split_url(url: &str) -> Result<(&str, &str, u16), &'static str> {
     }
 }
 
-/// Splits a list at commas and trims the items.
 pub(crate) fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
 }
 
-pub(crate) fn write_comma_separated(
-    f: &mut fmt::Formatter<'_>,
-    all: &[impl fmt::Display],
-) -> fmt::Result {
-    for (n, one) in all.iter().enumerate() {
-        let comma = if n == 0 { "" } else { "," };
-        write!(f, "{comma}{one}")?;
-    }
-    Ok(())
+pub(crate) fn comma_separated(all: &[impl ToString]) -> String {
+    Vec::from_iter(all.iter().map(ToString::to_string)).join(",")
 }
 
 /// URLs to advertise, separated by commas. Each is checked by [`parse_url`].
-#[derive(Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr)]
+#[derive(
+    Clone, PartialEq, Eq, Debug, Default, SerializeDisplay, DeserializeFromStr, derive_more::Display,
+)]
+#[display("{}", _0.join(","))]
 pub struct Urls(pub Vec<String>);
 
 impl FromStr for Urls {
@@ -132,12 +127,6 @@ impl FromStr for Urls {
         } else {
             Ok(Self(urls))
         }
-    }
-}
-
-impl fmt::Display for Urls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_comma_separated(f, &self.0)
     }
 }
 
@@ -171,7 +160,7 @@ impl fmt::Display for InitialCluster {
             .iter()
             .flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")))
             .collect();
-        write_comma_separated(f, &pairs)
+        f.write_str(&pairs.join(","))
     }
 }
 

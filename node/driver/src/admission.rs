@@ -117,7 +117,6 @@ impl<T> Admission<T> {
         (0..self.classes.len()).find_map(|class| self.next_of(class, is_follower))
     }
 
-    /// Removes and returns the waiting writes for which `is_over` returns true.
     pub(crate) fn take_waiting(&mut self, is_over: impl Fn(&T) -> bool) -> Vec<T> {
         let classes = self.classes.iter_mut();
         classes

@@ -94,7 +94,6 @@ pub(crate) struct Pace {
     progressed_at: Duration,
     /// A committed index that isn't applied yet, and since when that is known.
     target: Option<(LogIndex, Duration)>,
-    /// Whether the member has caught up since its start.
     has_caught_up: bool,
     is_behind: bool,
 }
@@ -111,7 +110,6 @@ impl Pace {
         }
     }
 
-    /// A leader has confirmed that `index` is committed.
     pub(crate) fn on_confirmed(&mut self, index: LogIndex) {
         if self.confirmed.is_none() {
             // The member's own commit index after a start is old, so reaching it proves nothing.
@@ -121,7 +119,6 @@ impl Pace {
         self.confirmed = Some((highest, self.clock));
     }
 
-    /// Returns the highest index that a leader has confirmed.
     pub(crate) fn confirmed(&self) -> Option<LogIndex> {
         self.confirmed.map(|(index, _)| index)
     }

@@ -26,9 +26,7 @@ const REMOVAL_CLAIMS_MIN: usize = 2;
 /// What peers claim about this member. Only answers on connections that this member opened count.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClaims {
-    /// Members that accepted a connection from this member.
     accepted_by: BTreeSet<MemberId>,
-    /// Members that claim that this one was removed.
     removed_by: BTreeSet<MemberId>,
     /// Since when the only answer to this member's connections has been that it was removed.
     unopposed_since: Option<Instant>,
@@ -36,14 +34,12 @@ pub(crate) struct PeerClaims {
 }
 
 impl PeerClaims {
-    /// `peer` accepted this member's connection.
     pub(crate) fn on_accepted(&mut self, peer: MemberId) {
         self.accepted_by.insert(peer);
         self.removed_by.remove(&peer);
         self.unopposed_since = None;
     }
 
-    /// The connection to `peer` broke.
     pub(crate) fn on_disconnected(&mut self, peer: MemberId) {
         self.accepted_by.remove(&peer);
     }

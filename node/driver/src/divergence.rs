@@ -186,7 +186,6 @@ impl Marks {
         *self = Self::new(last, self.received.take().as_deref());
     }
 
-    /// Returns the stamp for the last committed entry.
     pub(crate) fn committed(&self) -> Stamp {
         self.stamp_at(self.commit)
     }

@@ -90,7 +90,6 @@ pub struct Driver<C: Clients> {
     raft: Raft,
     work: Work<C>,
     config: DriverConfig,
-    /// The cluster's settings as applied.
     settings: Settings,
     stall: StallGuard,
     space: DiskSpace,

@@ -42,7 +42,6 @@ impl<R: Waiter> ReadWaiters<R> {
         }
     }
 
-    /// Adds a client that wants to read.
     pub(crate) fn add(&mut self, reader: R) {
         self.waiting.push(reader);
     }
@@ -56,7 +55,6 @@ impl<R: Waiter> ReadWaiters<R> {
             || (may_be_lost && self.rounds.iter().any(|round| !round.readers.is_empty()))
     }
 
-    /// Returns the ID for the next read round.
     pub(crate) fn next_round(&mut self) -> ReadId {
         self.last_id += 1;
         ReadId(self.last_id)

@@ -1,9 +1,10 @@
 //! Hashes and checks passwords with bcrypt, as Go's library does.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bcrypt::{HashParts, Version};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::metrics::Metrics;
@@ -30,12 +31,10 @@ const SUSPECTS_KEPT: usize = 16_384;
 pub struct Passwords {
     cost: u32,
     worker: Arc<Worker>,
-    suspects: Arc<Suspects>,
+    /// The connections that have sent a wrong password.
+    suspects: Arc<Mutex<Recent<Caller, ()>>>,
     all_suspects: Caller,
 }
-
-/// The connections that have sent a wrong password.
-struct Suspects(Mutex<Recent<Caller, ()>>);
 
 impl Passwords {
     pub(crate) fn for_clients(cost: u32, queue: Arc<Pool>, metrics: &Metrics) -> Self {
@@ -52,7 +51,7 @@ impl Passwords {
         Self {
             cost,
             worker,
-            suspects: Arc::new(Suspects(Mutex::new(Recent::new(SUSPECTS_KEPT)))),
+            suspects: Arc::new(Mutex::new(Recent::new(SUSPECTS_KEPT))),
             all_suspects: Caller::unique(),
         }
     }
@@ -139,12 +138,6 @@ impl Passwords {
             .run(turn.unwrap_or(caller), &subject, password, work)
             .await?;
         Ok(matched.is_some())
-    }
-}
-
-impl Suspects {
-    fn lock(&self) -> MutexGuard<'_, Recent<Caller, ()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

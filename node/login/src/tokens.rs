@@ -14,9 +14,10 @@
 //!
 //! `now_ms` is the wall clock with JSON web tokens, and otherwise the steady clock of [`Member`].
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raftery_replica::identity::random_token_key;
 use raftery_state::auth::{Auth, Login, Need, PasswordHash, Proof, TokenKey};
 
@@ -44,7 +45,6 @@ pub enum Reading {
     Ahead,
 }
 
-/// Reads the tokens of clients.
 pub(crate) struct Tokens {
     /// Without keys, tokens are simple ones.
     pub(crate) jwt: Option<Arc<JwtKeys>>,
@@ -222,7 +222,7 @@ impl Tokens {
     }
 
     fn in_use(&self, key: &TokenKey) -> MutexGuard<'_, InUse> {
-        let mut in_use = self.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_use = self.in_use.lock();
         if in_use.key.as_ref() != Some(key) {
             *in_use = InUse::new(Some(key.clone()));
         }

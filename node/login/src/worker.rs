@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::metrics::Metrics;
@@ -106,7 +107,7 @@ impl Worker {
     ) -> Result<Option<Bytes>, RequestError> {
         let id = self.id_of(subject, secret);
         let job = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             if let Some(result) = state.result_at_once(id) {
                 return Ok(Some(result));
             }
@@ -123,7 +124,7 @@ impl Worker {
         // A job that has begun is slow because of its cost or a busy machine, and refusing it would help nobody.
         if self.queue.is_some()
             && tokio::time::timeout(WAIT_MAX, job.clone()).await.is_err()
-            && self.lock().begun != Some(id.secret)
+            && self.state.lock().begun != Some(id.secret)
         {
             return Err(RequestError::PoolFull(self.name));
         }
@@ -133,7 +134,7 @@ impl Worker {
     /// Keeps a result that is known without work.
     pub(crate) fn remember(&self, subject: &[&[u8]], secret: &[u8], result: Bytes) {
         let id = self.id_of(subject, secret);
-        self.lock().keep(id, result);
+        self.state.lock().keep(id, result);
     }
 
     fn new_job(
@@ -148,10 +149,10 @@ impl Worker {
         let job = async move {
             let _held = (place, under_way);
             let turn = worker.turn.take(caller, 1).await;
-            if let Some(result) = worker.lock().result_in_turn(id) {
+            if let Some(result) = worker.state.lock().result_in_turn(id) {
                 return Ok(Some(result));
             }
-            worker.lock().begun = Some(id.secret);
+            worker.state.lock().begun = Some(id.secret);
             let (sender, result) = oneshot::channel();
             // A thread can't regain its priority, so none of Tokio's is used.
             let thread = std::thread::Builder::new().name(worker.name.to_owned());
@@ -159,7 +160,7 @@ impl Worker {
                 let _ = rustix::process::nice(NICENESS);
                 let result = work();
                 if let Some(result) = &result {
-                    worker.lock().keep(id, result.clone());
+                    worker.state.lock().keep(id, result.clone());
                 }
                 drop(turn);
                 let _ = sender.send(result);
@@ -185,11 +186,6 @@ impl Worker {
             subject,
             secret: digest(hash.sign()),
         }
-    }
-
-    /// No code panics while it holds the lock, so a poisoned lock is still consistent.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -222,7 +218,7 @@ impl State {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         let Self(worker, id) = self;
-        let under_way = &mut worker.lock().under_way;
+        let under_way = &mut worker.state.lock().under_way;
         if under_way
             .get(&id.subject)
             .is_some_and(|(secret, _)| *secret == id.secret)

@@ -21,6 +21,13 @@ mod item_limit;
 
 pub use self::failure::{Failure, QUOTA_TRAILER};
 pub use self::item_limit::{Excess, txn_excess};
+pub use self::raftery::admin::v1 as admin;
+pub use self::raftery::imports::v1 as imports;
+pub use self::raftery::insight::v1 as insight;
+pub use self::raftery::peer::v1 as peer;
+pub use self::raftery::quotas::v1 as quotas;
+pub use self::raftery::recovery::v1 as recovery;
+pub use self::raftery::upgrade::v1 as upgrade;
 
 /// The encoded `FileDescriptorSet` of all protocols.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("descriptors");
@@ -34,83 +41,5 @@ pub const SNAPSHOT_MAY_LAG: &str = "raftery-may-lag";
 /// The errors of a quarantined member contain this text, and so does an entry of `errors` in its `Maintenance.Status`.
 pub const QUARANTINED: &str = "this member is quarantined";
 
-/// etcd's v3 API.
-pub mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
-}
-
-/// etcd's users and roles.
-pub mod authpb {
-    tonic::include_proto!("authpb");
-}
-
-/// etcd's key-value pair.
-pub mod mvccpb {
-    tonic::include_proto!("mvccpb");
-}
-
-/// etcd's Lock service.
-pub mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
-}
-
-/// etcd's Election service.
-pub mod v3electionpb {
-    tonic::include_proto!("v3electionpb");
-}
-
-pub use self::raftery::admin::v1 as admin;
-pub use self::raftery::imports::v1 as imports;
-pub use self::raftery::insight::v1 as insight;
-pub use self::raftery::quotas::v1 as quotas;
-pub use self::raftery::recovery::v1 as recovery;
-pub use self::raftery::upgrade::v1 as upgrade;
-
-/// The generated code finds other packages only from the depth of its package.
-mod raftery {
-    pub mod admin {
-        /// The admin protocol.
-        pub mod v1 {
-            tonic::include_proto!("raftery.admin.v1");
-        }
-    }
-
-    pub mod recovery {
-        /// Decisions after volumes were restored.
-        pub mod v1 {
-            tonic::include_proto!("raftery.recovery.v1");
-        }
-    }
-    pub mod upgrade {
-        /// The cluster version, and the trial period after an upgrade.
-        pub mod v1 {
-            tonic::include_proto!("raftery.upgrade.v1");
-        }
-    }
-
-    pub mod insight {
-        /// The state of a member, for people.
-        pub mod v1 {
-            tonic::include_proto!("raftery.insight.v1");
-        }
-    }
-
-    pub mod quotas {
-        /// Quotas by key prefix.
-        pub mod v1 {
-            tonic::include_proto!("raftery.quotas.v1");
-        }
-    }
-
-    pub mod imports {
-        /// The import of data into a new cluster.
-        pub mod v1 {
-            tonic::include_proto!("raftery.imports.v1");
-        }
-    }
-}
-
-/// The peer protocol.
-pub mod peer {
-    tonic::include_proto!("raftery.peer.v1");
-}
+// A module for each package.
+tonic::include_proto!("packages");

@@ -1,7 +1,6 @@
 //! The latest administrative requests, from clients and from the operator. A restart forgets them.
 
-use std::sync::{Mutex, MutexGuard};
-
+use parking_lot::Mutex;
 use raftery_proto::insight::Action;
 
 const ACTIONS_MAX: usize = 256;
@@ -16,7 +15,7 @@ impl Actions {
     pub fn record(&self, mut action: Action) {
         let length = action.subject.floor_char_boundary(SUBJECT_BYTES_MAX);
         action.subject = action.subject[..length].to_owned();
-        let mut actions = self.lock();
+        let mut actions = self.0.lock();
         if let Some(previous) = actions.pop_if(|previous| repeats(previous, &action)) {
             action.count += previous.count;
         }
@@ -33,11 +32,7 @@ impl Actions {
     /// Returns the recorded requests.
     #[must_use]
     pub fn list(&self) -> Vec<Action> {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Action>> {
-        self.0.lock().expect("no holder of the lock panics")
+        self.0.lock().clone()
     }
 }
 

@@ -27,7 +27,6 @@ use crate::shared_status::SharedStatus;
 
 /// How often the leader checks whether there is background work.
 const LEADER_WORK_PERIOD: Duration = Duration::from_millis(500);
-/// How often a member checks whether it has space.
 const SPACE_CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How often the free space of the volume is measured for the status.
 const VOLUME_CHECK_PERIOD: Duration = Duration::from_secs(1);

@@ -23,7 +23,7 @@ use raftery_store::{KvHash, RangeOp, RangeResult, TxnOp, TxnResult};
 use tokio::sync::{Mutex, Semaphore};
 
 pub use self::exporting::{SnapshotChunk, SnapshotStream};
-pub use self::inspecting::{InspectedKey, LeaseTimes};
+pub use self::inspecting::InspectedKey;
 pub use self::leases::GrantedLease;
 use self::long_txns::LongTxns;
 pub use self::reading::{EncodePair, LargeRange, LargeTxn, LeaseStatus, RangeStream, ReadAnswer};

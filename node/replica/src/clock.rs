@@ -15,7 +15,6 @@ pub(crate) fn now() -> Instant {
     Instant(Duration::new(secs, nanos))
 }
 
-/// Returns [`now`] in whole milliseconds.
 #[must_use]
 pub(crate) fn now_ms() -> u64 {
     u64::try_from(now().0.as_millis()).unwrap_or(u64::MAX)

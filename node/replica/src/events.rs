@@ -1,12 +1,13 @@
 //! Channels from the tasks of a member to its driver. Each task sends its own type of events and doesn't
 //! depend on the driver's other inputs.
 
-use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Sends events of one type to the driver.
+#[derive(derive_more::Debug)]
+#[debug("EventSender")]
 pub struct EventSender<E>(Arc<dyn Queue<E> + Send + Sync>);
 
 /// The driver has ended.
@@ -53,11 +54,5 @@ impl<E> EventSender<E> {
 impl<E> Clone for EventSender<E> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
-    }
-}
-
-impl<E> fmt::Debug for EventSender<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EventSender").finish_non_exhaustive()
     }
 }

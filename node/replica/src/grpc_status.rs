@@ -68,22 +68,9 @@ pub fn to_status(error: &RequestError) -> Status {
         RequestError::Corrupt => (Code::DataLoss, "corrupt cluster"),
         RequestError::TooManyRequests => (Code::ResourceExhausted, TOO_MANY_REQUESTS),
         RequestError::NoLeader => (Code::Unavailable, failure::NO_LEADER),
-        RequestError::LeaderChanged => (Code::Unavailable, "leader changed"),
-        RequestError::TimedOut => (Code::Unavailable, "request timed out"),
-        RequestError::LeaderFailed => (
-            Code::Unavailable,
-            "request timed out, possibly due to previous leader failure",
-        ),
-        RequestError::ConnectionLost => (
-            Code::Unavailable,
-            "request timed out, possibly due to connection lost",
-        ),
-        RequestError::NotAppliedInTime => (
-            Code::Unavailable,
-            "request timed out, waiting for the applied index took too long",
-        ),
+
         RequestError::InvalidClientVersion => (Code::InvalidArgument, "invalid client api version"),
-        RequestError::Stopped => (Code::Unavailable, "server stopped"),
+
         RequestError::Learner => (Code::FailedPrecondition, failure::LEARNER),
         RequestError::NotLeader { .. } => {
             return Status::failed_precondition(NOT_LEADER);
@@ -102,6 +89,15 @@ pub fn to_status(error: &RequestError) -> Status {
             };
         }
         RequestError::Auth(refusal) => return raftery_status(auth_code(*refusal), refusal),
+        RequestError::LeaderChanged
+        | RequestError::TimedOut
+        | RequestError::LeaderFailed
+        | RequestError::ConnectionLost
+        | RequestError::NotAppliedInTime
+        | RequestError::Stopped => {
+            // These errors have etcd's texts.
+            return etcd_status(Code::Unavailable, &error.to_string());
+        }
         RequestError::NotOpen
         | RequestError::RightLost
         | RequestError::Importing

@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use raftery_behaviour::Scoring;
 use raftery_config::NodeConfig;
+pub use raftery_proto::etcdserverpb::ResponseHeader as Header;
 use raftery_raft::{MemberId, Status};
 use raftery_state::Members;
 use raftery_state::command::{Command, Outcome};
@@ -55,6 +56,7 @@ use crate::limits::accounts::Accounts;
 use crate::limits::memory::ClientMemory;
 use crate::metrics::{Counter, Metrics};
 use crate::repair_wait::RepairWait;
+use crate::requests::DriverInput;
 use crate::requests::{ClientRequest, Reply};
 use crate::running::RunningMember;
 use crate::tasks::driver::Input;
@@ -62,19 +64,6 @@ use crate::transport::names_member;
 
 /// If the driver's loop hasn't run for this long, it counts as stuck.
 const DRIVER_STUCK_AFTER: Duration = Duration::from_secs(10);
-
-/// The header of every response, as etcd defines it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Header {
-    /// The ID of the cluster.
-    pub cluster_id: u64,
-    /// The ID of the member that answered.
-    pub member_id: u64,
-    /// The store's revision when the request was served.
-    pub revision: i64,
-    /// The member's Raft term.
-    pub raft_term: u64,
-}
 
 /// A handle to this node for the gRPC and HTTP services. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -161,7 +150,7 @@ impl Handle {
 
     /// Fits the memory for clients to the stored state, and to the anonymous memory of the process.
     pub fn balance_memory(&self, process_bytes: u64) {
-        let stored = (self.running_cell().get()).map_or(0, |it| it.shared.stored_memory_bytes());
+        let stored = (self.running_cell().get()).map_or(0, |it| it.shared.memory.bytes());
         (self.client_memory()).balance(std::time::Instant::now(), stored, process_bytes);
         if let Some(running) = self.running_cell().get() {
             let used = process_bytes.saturating_sub(self.client_memory().evictable_bytes());
@@ -255,7 +244,9 @@ impl Handle {
         self.check_not_quarantined()?;
         let running = self.running()?;
         let (reply, answer) = Reply::channel();
-        running.send_to_driver(ClientRequest::Read(reply)).await?;
+        let read = ClientRequest::Driver(DriverInput::Read(reply));
+        let sent = running.driver.clients.send(read).await;
+        sent.map_err(|_| RequestError::Stopped)?;
         match tokio::time::timeout(running.request_timeout, answer).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(RequestError::Stopped),
@@ -392,12 +383,6 @@ impl Handle {
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.shared.incarnation
-    }
-
-    /// Returns true if this node has no identity yet.
-    #[must_use]
-    pub fn is_blank(&self) -> bool {
-        self.running_cell().get().is_none() && self.membership().moved().is_none()
     }
 
     /// Returns true if the cluster is open for clients.

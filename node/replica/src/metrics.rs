@@ -7,9 +7,9 @@ pub(crate) mod verdict_metrics;
 use std::any::Any;
 use std::collections::HashMap;
 use std::fmt::Write as _;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode_registry;
 pub use prometheus_client::metrics::counter::Counter;
 pub use prometheus_client::metrics::gauge::Gauge;
@@ -58,8 +58,7 @@ impl Metrics {
         help: &str,
         create: impl FnOnce() -> M,
     ) -> M {
-        let Registered { registry, by_name } =
-            &mut *self.0.lock().expect("no holder of the lock panics");
+        let Registered { registry, by_name } = &mut *self.0.lock();
         let known = by_name.entry(name).or_insert_with(|| {
             let metric = create();
             registry.register(name, help, metric.clone());
@@ -107,7 +106,7 @@ impl Metrics {
 
     /// Adds a metric that nobody asks for again.
     pub fn register(&self, name: &'static str, help: &str, metric: impl Metric) {
-        let mut registered = self.0.lock().expect("no holder of the lock panics");
+        let mut registered = self.0.lock();
         registered.registry.register(name, help, metric);
     }
 
@@ -125,7 +124,7 @@ impl Metrics {
     /// Returns all metrics in the Prometheus text format.
     #[must_use]
     pub fn encode(&self) -> String {
-        let registered = self.0.lock().expect("no holder of the lock panics");
+        let registered = self.0.lock();
         let mut open_metrics = String::new();
         encode_registry(&mut open_metrics, &registered.registry)
             .expect("writing to a string never fails");

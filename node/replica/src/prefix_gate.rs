@@ -1,9 +1,10 @@
 //! This member's writes in flight and refusals, for quotas by prefix. [`QuotaAdmission`] decides.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raftery_state::{FullPrefix, QuotaAdmission, QuotaReservation, QuotaRule, QuotaVerdict};
 use raftery_store::WriteOp;
 use tracing::warn;
@@ -33,7 +34,7 @@ pub(crate) struct ReservedRoom {
 
 impl PrefixGate {
     pub(crate) fn judge(&self, state: &State, op: &WriteOp) -> QuotaVerdict {
-        lock(&self.admission).admit(state, op)
+        self.admission.lock().admit(state, op)
     }
 
     /// Returns a value that releases the reservation when it is dropped, or `None` if nothing is reserved.
@@ -61,7 +62,7 @@ impl PrefixGate {
                  delete keys or raise the quota"
             );
         }
-        let mut refusals = lock(&self.refusals);
+        let mut refusals = self.refusals.lock();
         if !refusals.contains_key(&rule.name) {
             refusals.retain(|name, _| rules.iter().any(|it| it.name == *name));
         }
@@ -70,7 +71,7 @@ impl PrefixGate {
     }
 
     pub(crate) fn refusals(&self, rule: &str) -> u64 {
-        lock(&self.refusals).get(rule).copied().unwrap_or(0)
+        self.refusals.lock().get(rule).copied().unwrap_or(0)
     }
 }
 
@@ -82,10 +83,8 @@ impl ReservedRoom {
 
 impl Drop for ReservedRoom {
     fn drop(&mut self) {
-        lock(&self.admission).release(std::mem::take(&mut self.reservation));
+        self.admission
+            .lock()
+            .release(std::mem::take(&mut self.reservation));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of the lock panics")
 }

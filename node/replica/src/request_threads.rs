@@ -5,10 +5,10 @@
 //! the next job, and the others end.
 
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -49,7 +49,7 @@ impl Threads {
             let _context = runtime.enter();
             drop(sender.send(work()));
         });
-        let idle = self.idle().pop();
+        let idle = self.idle.lock().pop();
         match idle.map(|(_, jobs)| jobs).or_else(|| self.start_thread()) {
             Some(jobs) => jobs.send(job).expect("the thread waits for this job"),
             // Tokio keeps a queue for work that finds no thread.
@@ -68,7 +68,7 @@ impl Threads {
             loop {
                 if let Ok(job) = jobs.recv_timeout(self.idle_time_max) {
                     job();
-                    self.idle().push((id, own_sender.clone()));
+                    self.idle.lock().push((id, own_sender.clone()));
                 } else if self.leave_stack(id) {
                     return;
                 }
@@ -80,13 +80,9 @@ impl Threads {
 
     /// Returns false if the thread is about to get a job.
     fn leave_stack(&self, id: ThreadId) -> bool {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let position = idle.iter().position(|(other, _)| *other == id);
         position.map(|at| idle.remove(at)).is_some()
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<(ThreadId, Sender<Job>)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -126,7 +122,7 @@ mod tests {
     async fn work_beyond_the_limit_does_not_wait_for_other_work() {
         static THREADS: Threads = Threads::new(2, Duration::from_secs(60));
         burst(&THREADS, 5).await;
-        assert!(THREADS.idle().len() <= 2);
+        assert!(THREADS.idle.lock().len() <= 2);
     }
 
     #[tokio::test]

@@ -5,8 +5,8 @@ pub(crate) mod proposer;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftery_driver::{Clients, Proposal, Waiter};
-use raftery_raft::{Instant, LogId, LogIndex, MemberId, Term};
+use raftery_driver::{Clients, Waiter};
+use raftery_raft::{LogId, LogIndex, MemberId, Term};
 use raftery_state::command::Outcome;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +16,6 @@ use crate::prefix_gate::ReservedRoom;
 
 /// The answer to a proposal: the index of its entry, and the result of applying it on this member.
 pub(crate) type ProposalResult = Result<(LogIndex, Outcome), RequestError>;
-/// Sends the answer to a proposal.
 pub(crate) type ProposalReply = Reply<ProposalResult>;
 
 /// The server answers its clients through channels.
@@ -29,7 +28,6 @@ impl Clients for Replies {
     type Renewer = Reply<Vec<u64>>;
 }
 
-/// An input of the server's driver.
 pub(crate) type DriverInput = raftery_driver::Input<Replies>;
 
 /// Sends one answer to a request.
@@ -78,34 +76,20 @@ pub(crate) struct StreamId {
 /// Requests from clients of this member, and those that other members forward.
 #[derive(Debug)]
 pub(crate) enum ClientRequest {
-    /// Append a command to the log, through the leader if another member leads. Answered once the entry
-    /// is applied on this member.
-    Propose(Proposal<ProposalReply>),
-    /// Renew leases. Answered with their times to live.
-    Renew {
-        /// When the request came.
-        arrived: Instant,
-        leases: Vec<i64>,
-        reply: Reply<Vec<u64>>,
-    },
+    /// A write, a linearizable read or a renewal of leases.
+    Driver(DriverInput),
     /// Append commands that another member forwarded for its clients.
     Forwarded {
-        /// The member that forwarded the commands.
         from: MemberId,
-        /// The stream on which the commands arrived.
         stream: StreamId,
         /// The encoded commands. Each may only be appended in the given term.
         commands: Vec<(Term, Bytes)>,
     },
     /// A member opened a new stream. Commands from its earlier streams are refused from now on.
     StreamOpened {
-        /// The member that opened the stream.
         from: MemberId,
-        /// The number of the new stream.
         stream: u64,
         /// Receives the ID of the last log entry if this member leads.
         reply: oneshot::Sender<(Option<LogId>, Option<raftery_driver::Stamp>)>,
     },
-    /// Wait until a linearizable read may proceed.
-    Read(Reply<()>),
 }

@@ -1,9 +1,11 @@
 //! A running member, as the API and the background tasks use it.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use raftery_export::ExportStatus;
 use raftery_proto::peer::peer_client::PeerClient;
 use raftery_raft::{ConfChange, LogIndex, MemberId, RoleKind, Status};
 use raftery_state::Quota;
@@ -19,13 +21,11 @@ use crate::limits::answers::AnswerBudget;
 use crate::limits::quota::QuotaSettings;
 use crate::memory_gate::MemoryGate;
 use crate::prefix_gate::PrefixGate;
-use crate::requests::ClientRequest;
 use crate::requests::proposer::Proposer;
 use crate::shared_status::SharedStatus;
 use crate::staging::Staging;
 use crate::staging::fan_out::FanOut;
 use crate::tasks::driver::{DriverHandle, Input};
-use crate::tasks::export::ExportHandle;
 use crate::transport::peer_versions::PeerVersions;
 use crate::transport::{PeerConnector, PeerStreams, SnapshotReceivers};
 use crate::watch::WatchOpener;
@@ -35,7 +35,6 @@ use crate::watch::WatchOpener;
 pub struct RunningMember {
     /// The identity of this member.
     pub me: Arc<LocalMember>,
-    /// The channels to the driver.
     pub(crate) driver: DriverHandle,
     /// The replicated state. The apply task applies entries to it.
     pub(crate) state: Arc<StateLock>,
@@ -53,7 +52,7 @@ pub struct RunningMember {
     /// Whether this member has known no leader for a while; see [`RunningMember::leader_lost`].
     pub(crate) is_leaderless: watch::Receiver<bool>,
     /// The export to MongoDB; `None` if no MongoDB is configured.
-    pub export: Option<ExportHandle>,
+    pub export: Option<watch::Receiver<ExportStatus>>,
     /// Proposes commands.
     pub proposer: Arc<Proposer>,
     /// Accepts streams from other members.
@@ -170,18 +169,6 @@ impl RunningMember {
             .map_err(|_| RequestError::TimedOut)?
             .map_err(|_| RequestError::Stopped)??;
         Ok(index)
-    }
-
-    /// Sends a client's request to the driver.
-    ///
-    /// # Errors
-    /// If the node is stopping.
-    pub(crate) async fn send_to_driver(&self, input: ClientRequest) -> Result<(), RequestError> {
-        self.driver
-            .clients
-            .send(input)
-            .await
-            .map_err(|_| RequestError::Stopped)
     }
 
     /// Returns a client for the first peer URL of `member`, or `None` if the URL is unknown or unusable.

@@ -8,8 +8,9 @@ mod of_store;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use raftery_driver::availability::{Availability, Shedding};
 use raftery_driver::{Divergence, Stamp, VolumeStatus};
 use raftery_raft::{LogIndex, MemberId};
@@ -20,8 +21,6 @@ use tokio::sync::{Notify, watch};
 pub(crate) use self::of_peers::PeerReports;
 use crate::data::state_lock::State;
 use crate::data::volume::VolumeSpace;
-
-const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The few values that each request needs. Each has one writer, which the comments name. The values aren't updated
 /// together, so a reader may see some of them earlier than others.
@@ -36,7 +35,6 @@ pub struct SharedStatus {
     /// When the member last lost its leader, or started.
     leader_lost_ms: AtomicU64,
     term: AtomicU64,
-    /// The index of the last log entry.
     last_index: AtomicU64,
     /// See [`raftery_driver::Driver::held`].
     held: Mutex<Stamp>,
@@ -69,7 +67,6 @@ pub struct SharedStatus {
     logical_bytes: AtomicU64,
     /// The part of them that no compaction can free.
     live_bytes: AtomicU64,
-    /// The number of leases.
     leases: AtomicU64,
     /// The earliest deadline of a lease; 0 without leases.
     first_lease_deadline_ms: AtomicU64,
@@ -100,7 +97,6 @@ pub struct SharedStatus {
     suspects_rot: AtomicBool,
 
     // The store's maintenance.
-    /// The size of the store's files.
     file_bytes: AtomicU64,
     pub(crate) store: of_store::StoreHealth,
 
@@ -214,12 +210,6 @@ impl SharedStatus {
         self.file_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the memory that the index, the leases and the users take.
-    #[must_use]
-    pub fn stored_memory_bytes(&self) -> u64 {
-        self.memory.bytes()
-    }
-
     pub(crate) fn set_compacted_for_quota(&self, revision: i64) {
         self.compacted_for_quota.store(revision, Ordering::Relaxed);
     }
@@ -229,12 +219,12 @@ impl SharedStatus {
     }
 
     pub(crate) fn set_volume(&self, space: Option<VolumeSpace>) {
-        *self.volume.lock().expect(NOT_POISONED) = space;
+        *self.volume.lock() = space;
     }
 
     /// Returns the last measurement of the data directory's volume.
     pub(crate) fn volume(&self) -> Option<VolumeSpace> {
-        *self.volume.lock().expect(NOT_POISONED)
+        *self.volume.lock()
     }
 
     /// Sets the first revision that the up-to-date watchers haven't got; `None` if there are none. The watch

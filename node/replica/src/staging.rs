@@ -26,7 +26,6 @@ use crate::shared_status::SharedStatus;
 /// A step may overtake the previous one, and waits so long for it.
 const GAP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state of this member's stage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StageStatus {
     /// `None` unless a stage is open or sealed.

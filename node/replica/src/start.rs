@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 
 use raftery_config::{ClusterStart, NodeConfig, ShedClients};
 use raftery_driver::{Driver, DriverConfig, DriverParts, Input, request_timeout};
+use raftery_export::ExportStatus;
 use raftery_export::{ExportSettings, MongodbTls};
 use raftery_fs::RealFs;
 use raftery_raft::{
@@ -60,7 +61,6 @@ use crate::tasks::driver::{
     DriverHandle, DriverMetrics, DriverTask, ExitReason, Inbox, OldEntryReader, Outputs,
 };
 use crate::tasks::export;
-use crate::tasks::export::ExportHandle;
 use crate::tasks::maintenance::StoreMaintenance;
 use crate::transport::codec::decode_stamp;
 use crate::transport::peer_versions::PeerVersions;
@@ -278,7 +278,7 @@ pub fn start(
         (Arc::clone(&boots), Arc::clone(&witness)),
         connector.clone().measured_as(links.step.clone()),
     );
-    let writer = WalWriter::spawn_slowed(wal, playground::sync_delay(config), {
+    let writer = WalWriter::spawn(wal, playground::sync_delay(config), {
         let events: EventSender<WalEvent> = EventSender::new(&driver_handle.inputs);
         move |event| {
             // Ignore an error: the driver has ended, and the process exits.
@@ -368,7 +368,7 @@ pub fn start(
         applied_in.clone(),
     );
     let (export, export_task) = export.unzip();
-    let answers = Arc::new(AnswerBudget::within(config, Arc::clone(memory), metrics));
+    let answers = Arc::new(AnswerBudget::new(config, Arc::clone(memory), metrics));
     let (watch, watch_task) = WatchTask::new(
         Arc::clone(&state),
         Arc::clone(&shared),
@@ -423,7 +423,7 @@ pub fn start(
         peer_streams,
         snapshots,
         staging,
-        fan_out: std::sync::Mutex::default(),
+        fan_out: Default::default(),
         peer_versions,
         connector: connector.clone(),
         volume_record,
@@ -560,7 +560,7 @@ fn start_export(
     proposer: &Arc<Proposer>,
     state: &Arc<StateLock>,
     applied: watch::Receiver<LogIndex>,
-) -> Option<(ExportHandle, JoinHandle<()>)> {
+) -> Option<(watch::Receiver<ExportStatus>, JoinHandle<()>)> {
     let settings = ExportSettings {
         uri_file: config.ledger_mongodb_uri_file.clone()?,
         tls: MongodbTls {

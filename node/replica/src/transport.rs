@@ -29,11 +29,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
 use raftery_driver::Outgoing;
 pub use raftery_driver::{Lane, Refusal};
 use raftery_proto::peer as proto;
-use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, MessageBody, PeerMessage, Term};
+use raftery_raft::{INFLIGHT_MESSAGES_MAX, MemberId, MessageBody, PeerMessage};
 use raftery_state::Members;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -45,7 +44,7 @@ pub use self::arrival::Arrival;
 pub(crate) use self::connector::causes;
 pub use self::connector::{PeerConnector, failure_reason};
 pub use self::contact::ConnectionFailure;
-pub use self::event::PeerEvent;
+pub(crate) use self::event::PeerEvent;
 pub use self::gate::{Caller, PeerGate};
 pub use self::incoming::{PeerStreams, next_frame};
 pub(crate) use self::links::Links;
@@ -147,13 +146,6 @@ impl Transport {
             unknown_senders: VecDeque::new(),
             removed: BTreeSet::new(),
         }
-    }
-
-    /// Forwards a client's command to the leader of `term`. Returns true if the command was queued. If
-    /// not, it was certainly not sent.
-    #[must_use]
-    pub fn forward(&self, leader: MemberId, term: Term, command: Bytes) -> bool {
-        self.queue(leader, Outgoing::Command(command, term))
     }
 
     /// Tells a member that the command of its client wasn't appended.

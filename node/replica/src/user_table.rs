@@ -39,7 +39,7 @@ pub fn from_etcd(all: Users) -> Result<UserTable, ImportError> {
 }
 
 /// etcd stores permissions of unknown types, which grant nothing.
-fn permission(permission: pb::Permission) -> Option<Permission> {
+pub fn permission(permission: pb::Permission) -> Option<Permission> {
     Some(Permission {
         access: match Type::try_from(permission.perm_type).ok()? {
             Type::Read => Access::Read,
@@ -61,24 +61,31 @@ pub(crate) fn to_etcd(table: UserTable) -> Users {
         password: user.password.map_or_else(Bytes::new, |hash| hash.0.into()),
         roles: user.roles.into_iter().collect(),
     };
-    let permission = |permission: &Permission| pb::Permission {
-        perm_type: match permission.access {
-            Access::Read => Type::Read,
-            Access::Write => Type::Write,
-            Access::ReadWrite => Type::Readwrite,
-        } as i32,
-        key: permission.key.clone(),
-        range_end: permission.range_end.clone(),
-    };
+
     let role = |(name, role): (String, Role)| pb::Role {
         name: name.into(),
-        key_permission: role.permissions().iter().map(permission).collect(),
+        key_permission: role.permissions().iter().map(permission_to_etcd).collect(),
     };
     Users {
         is_enabled: table.is_enabled,
         revision: table.revision,
         users: table.users.into_iter().map(user).collect(),
         roles: table.roles.into_iter().map(role).collect(),
+    }
+}
+
+/// Converts a permission to etcd's message.
+#[must_use]
+pub fn permission_to_etcd(permission: &Permission) -> pb::Permission {
+    let kind = match permission.access {
+        Access::Read => Type::Read,
+        Access::Write => Type::Write,
+        Access::ReadWrite => Type::Readwrite,
+    };
+    pb::Permission {
+        perm_type: kind.into(),
+        key: permission.key.clone(),
+        range_end: permission.range_end.clone(),
     }
 }
 

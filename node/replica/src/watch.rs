@@ -59,7 +59,6 @@ const UNWATCHED_PAUSE: Duration = Duration::from_millis(1);
 /// A stream that lags, with the account of its client.
 pub type LaggingStream = (Laggard, Option<Arc<Account>>);
 
-/// Inputs of the watch task.
 #[derive(Debug)]
 enum WatchInput {
     Open(StreamId, StreamQueue),
@@ -73,9 +72,10 @@ enum WatchInput {
 }
 
 #[derive(Debug)]
-enum StreamRequest {
+pub(crate) enum StreamRequest {
     Create(WatchRequest),
     /// Answers a request for a watcher in its turn, without creating one.
+    /// Refuses a watcher after all earlier requests are answered.
     Refuse(WatchError),
     Cancel(i64),
     Progress,
@@ -117,7 +117,6 @@ impl WatchOpener {
     }
 }
 
-/// The task that owns the watchers.
 #[derive(Debug)]
 pub(crate) struct WatchTask {
     state: Arc<StateLock>,
@@ -131,7 +130,6 @@ pub(crate) struct WatchTask {
     notify_interval: Duration,
     pace: Arc<DiskPace>,
     watchers: Watchers,
-    /// The memory for the watchers themselves.
     watcher_memory: Arc<Pool>,
     queues: HashMap<StreamId, StreamQueue>,
 }

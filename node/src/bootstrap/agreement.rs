@@ -52,7 +52,6 @@ pub(super) enum Stance {
     Reached(u64),
 }
 
-/// What a peer has answered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
     /// The peer didn't answer.

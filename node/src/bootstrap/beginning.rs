@@ -34,7 +34,6 @@ pub(crate) enum Beginning {
 }
 
 impl Beginning {
-    /// Returns the beginning of a node that has no source to import.
     pub(crate) fn without_source(config: &NodeConfig) -> Self {
         match config.import.is_awaited {
             true => Self::AwaitsImport,

@@ -34,7 +34,6 @@ pub(super) struct Connection {
     client: PeerClient<Channel>,
 }
 
-/// The result of a request to join.
 #[derive(Debug)]
 pub(super) enum Joined {
     As(WalIdentity),

@@ -16,7 +16,6 @@ pub(super) struct Plan {
     pub(super) members: Vec<ListedMember>,
 }
 
-/// A member in `--initial-cluster`.
 #[derive(Clone, Debug)]
 pub(super) struct ListedMember {
     pub(super) name: String,

@@ -26,7 +26,6 @@ pub(super) struct Record {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Attempt {
     pub(super) token: String,
-    /// The fingerprint of the plan.
     pub(super) plan: u64,
     pub(super) place: usize,
     pub(super) stance: Stance,
@@ -49,7 +48,6 @@ impl Record {
         }
     }
 
-    /// Returns the attempt that has led to this cluster.
     pub(super) fn attempt_for(&self, cluster_id: u64) -> Option<&Attempt> {
         (self.attempts.iter()).find(|attempt| attempt.cluster_id == Some(cluster_id))
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use raftery_api::import_source;
 use raftery_config::{ClusterStart, ClusterState, NodeConfig, modernize_url};
 use raftery_etcd_file::{DataDir, EtcdMembers};
-use raftery_import::{FitError, Options, PrepareError, Prepared, Unpacker, quota_warning};
+use raftery_import::{Options, PrepareError, Prepared, Unpacker, quota_warning};
 use raftery_replica::data::foreign_data::own_data_dir;
 use raftery_replica::memory::container_limit_bytes;
 use raftery_replica::user_table;
@@ -31,16 +31,15 @@ pub(crate) struct Source {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImportStartError {
     #[error("cannot import {}; nothing was changed", .path.display())]
-    File { path: PathBuf, source: PrepareError },
+    File {
+        path: PathBuf,
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
     #[error(
         "cannot import {}; nothing was changed. If a majority of the members has migrated already, start this node \
          with an empty --data-dir and --initial-cluster-state=existing instead", .path.display()
     )]
     Member { path: PathBuf, source: PrepareError },
-    #[error("cannot import {}; nothing was changed", .path.display())]
-    Refused { path: PathBuf, source: ImportError },
-    #[error("cannot import {}; nothing was changed", .path.display())]
-    Memory { path: PathBuf, source: FitError },
     #[error(
         "cannot take over etcd's data directory: {0}; nothing was changed. Correct that in etcd, or start \
          a new cluster with --import-file"
@@ -119,12 +118,16 @@ pub(crate) fn open_source(
             false => Ok(whole.without_history(limit_bytes)?.unwrap_or(whole)),
         }
     });
+    let refuse = |source| ImportStartError::File {
+        path: path.clone(),
+        source,
+    };
     let prepared = match prepared {
         Ok(prepared) => prepared,
         Err(source) if config.import.file.is_none() => {
             return Err(ImportStartError::Member { path, source });
         }
-        Err(source) => return Err(ImportStartError::File { path, source }),
+        Err(source) => return Err(refuse(source.into())),
     };
     let own_cluster = prepared
         .members
@@ -137,15 +140,11 @@ pub(crate) fn open_source(
         own_cluster,
         is_in_data_dir: own_place.is_some() && own_place == place(DataDir::find(&path)),
     };
-    if let Err(source) = source.check(config.quota_backend_bytes) {
-        return Err(ImportStartError::Refused { path, source });
-    }
+    (source.check(config.quota_backend_bytes)).map_err(|error| refuse(error.into()))?;
     // An import that has begun keeps its source, and waits for a higher limit if it must.
     if let Some(limit_bytes) = container_limit_bytes().filter(|_| begun.is_none()) {
-        source.prepared = match source.prepared.fit_into(limit_bytes) {
-            Ok(fitting) => fitting,
-            Err(source) => return Err(ImportStartError::Memory { path, source }),
-        };
+        let fitting = source.prepared.fit_into(limit_bytes);
+        source.prepared = fitting.map_err(|error| refuse(error.into()))?;
     }
     let found = source.description();
     info!(

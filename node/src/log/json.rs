@@ -43,7 +43,6 @@ where
     }
 }
 
-/// The fields of an event.
 #[derive(Default)]
 struct JsonFields {
     message: String,

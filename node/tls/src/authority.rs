@@ -1,6 +1,5 @@
 //! Creates keys and certificates. All keys are ECDSA P-256, which every client supports.
 
-use std::fmt;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +26,8 @@ pub fn valid_for(lifetime: Duration) -> Range<SystemTime> {
 }
 
 /// A certificate authority with its key.
+#[derive(derive_more::Debug)]
+#[debug("{certificate:?}")]
 pub struct Authority {
     pem: Issued,
     certificate: Certificate,
@@ -98,12 +99,6 @@ impl Authority {
     }
 }
 
-impl fmt::Debug for Authority {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.certificate.fmt(f)
-    }
-}
-
 /// The names, usage and validity of a new certificate.
 #[derive(Clone, Debug)]
 pub struct Profile {
@@ -149,7 +144,8 @@ impl Profile {
 }
 
 /// A certificate and its key.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("Issued {{ .. }}")]
 pub struct Issued {
     /// As PEM.
     pub certificate: String,
@@ -173,12 +169,6 @@ impl Issued {
     }
 }
 
-impl fmt::Debug for Issued {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Issued").finish_non_exhaustive()
-    }
-}
-
 impl From<&Issued> for Identity {
     fn from(issued: &Issued) -> Self {
         Self {
@@ -189,7 +179,8 @@ impl From<&Issued> for Identity {
 }
 
 /// A new key, and the request to sign it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SigningRequest {{ .. }}")]
 pub struct SigningRequest {
     /// PKCS #10, as PEM.
     pub request: String,
@@ -209,12 +200,6 @@ impl SigningRequest {
             request: request.pem()?,
             key: key.serialize_pem(),
         })
-    }
-}
-
-impl fmt::Debug for SigningRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SigningRequest").finish_non_exhaustive()
     }
 }
 

@@ -169,7 +169,6 @@ impl fmt::Display for OwnCertificate {
     }
 }
 
-/// The trusted CAs.
 #[derive(Debug)]
 pub(crate) struct Authorities {
     pub(crate) bundle: Chain,
@@ -214,7 +213,8 @@ impl fmt::Display for Authorities {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{} revoked", _0.len())]
 struct RevokedSerials(HashSet<String>);
 
 impl Content for RevokedSerials {
@@ -237,11 +237,5 @@ impl Content for RevokedSerials {
             );
         }
         Ok(Self(serials))
-    }
-}
-
-impl fmt::Display for RevokedSerials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} revoked", self.0.len())
     }
 }

@@ -5,14 +5,12 @@ pub(crate) fn items(der: &[u8]) -> Option<Vec<Vec<u8>>> {
     yasna::parse_der(der, |all| all.collect_sequence_of(|item| item.read_der())).ok()
 }
 
-/// Encodes a sequence of encoded items.
 pub(crate) fn sequence(items: &[Vec<u8>]) -> Vec<u8> {
     yasna::construct_der(|all| {
         all.write_sequence(|all| items.iter().for_each(|item| all.next().write_der(item)));
     })
 }
 
-/// Returns the content of an octet string.
 pub(crate) fn octets(der: &[u8]) -> Option<Vec<u8>> {
     yasna::parse_der(der, |string| string.read_bytes()).ok()
 }

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The pause between lookups of one name. It is short, since a restarted pod has a new address.
@@ -103,7 +103,6 @@ impl<T: Send + Sync + 'static> Resolver<T> {
         }
     }
 
-    /// Returns true if one of the results for `name` is wanted.
     pub(crate) async fn finds(&self, name: &str, is_wanted: impl Fn(&T) -> bool) -> bool {
         let Some(mut record) = self.refresh(name) else {
             return false;
@@ -120,7 +119,7 @@ impl<T: Send + Sync + 'static> Resolver<T> {
 
     /// Starts a lookup if one is due. Returns `None` if too many are running.
     fn refresh(&self, name: &str) -> Option<watch::Receiver<Record<T>>> {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         if names.len() >= NAMES_MAX && !names.contains_key(name) {
             names.retain(|_, record| record.borrow().is_pending);
             if names.len() >= NAMES_MAX {
@@ -189,6 +188,6 @@ mod tests {
         for name in 0..=NAMES_MAX {
             assert!(resolver.has_address(&name.to_string(), ADDRESS).await);
         }
-        assert!(resolver.names.lock().unwrap().len() <= NAMES_MAX);
+        assert!(resolver.names.lock().len() <= NAMES_MAX);
     }
 }

@@ -1,6 +1,5 @@
 //! The certificate of one side of a connection, and its rules for accepting the other side.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use crate::protocol::Protocol;
@@ -53,20 +52,13 @@ pub enum Trust {
 }
 
 /// Where PEM text comes from.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub enum Source {
     /// A file, which is read again at each reload.
+    #[debug("{_0:?}")]
     File(PathBuf),
     /// The text itself.
+    // The text may be a key.
+    #[debug("PEM text")]
     Pem(String),
-}
-
-/// Does not show the text, which may be a key.
-impl fmt::Debug for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => path.display().fmt(f),
-            Self::Pem(_) => f.write_str("PEM text"),
-        }
-    }
 }

@@ -1,10 +1,10 @@
 //! Accepts and opens connections with the present certificates.
 
-use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
@@ -32,7 +32,8 @@ pub type TlsStream<S = TcpStream> = tokio_rustls::TlsStream<S>;
 /// The TLS of one port, or of a client. Clones share their certificates.
 ///
 /// Sessions are never resumed, since that would skip the check of a certificate that has been revoked.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{:?}", self.status())]
 pub struct Tls {
     settings: Arc<Settings>,
     /// Locked while files are read. Handshakes use `credentials`, so they never wait for a disk.
@@ -91,7 +92,7 @@ impl Tls {
     /// Reads the files again, which blocks. For each change, returns what was loaded or why the old
     /// content stays in use. A certificate that is not valid now replaces no other.
     pub fn reload(&self) -> Vec<Result<String, Error>> {
-        let mut files = self.lock_files();
+        let mut files = self.files.lock();
         let changes = files.reload();
         if !changes.is_empty() {
             self.credentials.send_replace(files.credentials());
@@ -104,7 +105,7 @@ impl Tls {
     /// # Errors
     /// If the new certificate can't be used. The old one stays.
     pub fn set_identity(&self, identity: Identity) -> Result<(), Error> {
-        let mut files = self.lock_files();
+        let mut files = self.files.lock();
         files.set_identity(identity)?;
         self.credentials.send_replace(files.credentials());
         Ok(())
@@ -228,10 +229,6 @@ impl Tls {
         }
     }
 
-    fn lock_files(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn verifier(&self) -> Arc<Verifier> {
         Verifier::new(
             Arc::clone(&self.settings),
@@ -277,12 +274,6 @@ impl Tls {
         config.alpn_protocols = vec![http.name()];
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
-    }
-}
-
-impl fmt::Debug for Tls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.status().fmt(f)
     }
 }
 

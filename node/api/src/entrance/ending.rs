@@ -109,7 +109,7 @@ impl Ending {
         if code != Code::Ok && method.is_key_request() && !details.exceeds_prefix_quota {
             let status = Status::new(code, details.error);
             if let Some(error) = cluster_fault(&status, took, details.range.is_some()) {
-                journal.failures().count(error, at_unix_ms);
+                journal.failures.lock().count(error, at_unix_ms);
             }
         }
         if let Some(subject) = details.subject {

@@ -1,7 +1,7 @@
 //! Counts each call when it begins and when it ends, however it ends: by method with etcd's metrics, and by client.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -10,6 +10,7 @@ use axum::http::Response;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use raftery_replica::accounts::{Account, ClientName};
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::{Counter, Family, Histogram, Metrics, to_labels};
@@ -202,7 +203,7 @@ impl ConnectionMeters {
         if method.is_for_console() {
             return payer(Arc::new(Account::new(name())));
         }
-        let mut last = self.last.lock().expect("no holder of the lock panics");
+        let mut last = self.last.lock();
         // `!=` calls memcmp, which is slow for the dangling pointer of an empty string.
         last.take_if(|last| last.account.name.user.bytes().ne(user.bytes()));
         let open = || payer(self.meters.handle.accounts().open(name()));

@@ -25,7 +25,6 @@ use crate::server::framing::grpc_frame_head;
 use crate::server::messages::HEAD_BYTES;
 use crate::trace;
 
-/// The future of a call's response.
 pub(crate) type Call = BoxFuture<Response<Body>, Infallible>;
 
 /// Starts a call of Range, Put or Txn. Returns the client for other methods and for incomplete or compressed

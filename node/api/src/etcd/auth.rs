@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raftery_login::Logins;
-use raftery_proto::authpb::{self, permission};
 use raftery_proto::etcdserverpb as pb;
 use raftery_proto::etcdserverpb::auth_server::Auth;
 use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
 use raftery_replica::grpc_status::for_resuming;
-use raftery_replica::handle::Header;
 use raftery_replica::identity::random_token_key;
+use raftery_replica::user_table;
 use raftery_state::auth::{Access, AuthChange, AuthError, Need, Permission, ROOT};
 use tonic::{Request, Response, Status};
 
-use super::{auth_passwords, client_of, convert, open};
+use super::{auth_passwords, client_of, open};
 
 pub(super) struct AuthService(pub(super) Arc<Logins>);
 
@@ -25,40 +24,8 @@ fn refusal(error: AuthError) -> Status {
     RequestError::from(error).into()
 }
 
-fn current_header(header: &Header) -> Option<pb::ResponseHeader> {
-    Some(convert::header(header, header.revision))
-}
-
 async fn change(client: &Client, change: AuthChange) -> Result<Option<pb::ResponseHeader>, Status> {
-    Ok(current_header(&client.change_auth(change).await?))
-}
-
-fn permission(given: Option<authpb::Permission>) -> Result<Permission, AuthError> {
-    let given = given.ok_or(AuthError::PermissionNotGiven)?;
-    let access = match permission::Type::try_from(given.perm_type) {
-        Ok(permission::Type::Read) => Access::Read,
-        Ok(permission::Type::Write) => Access::Write,
-        Ok(permission::Type::Readwrite) => Access::ReadWrite,
-        Err(_) => return Err(AuthError::InvalidChange),
-    };
-    Ok(Permission {
-        access,
-        key: given.key,
-        range_end: given.range_end,
-    })
-}
-
-fn proto_permission(permission: &Permission) -> authpb::Permission {
-    let kind = match permission.access {
-        Access::Read => permission::Type::Read,
-        Access::Write => permission::Type::Write,
-        Access::ReadWrite => permission::Type::Readwrite,
-    };
-    authpb::Permission {
-        perm_type: kind.into(),
-        key: permission.key.clone(),
-        range_end: permission.range_end.clone(),
-    }
+    Ok(Some(client.change_auth(change).await?))
 }
 
 #[tonic::async_trait]
@@ -74,7 +41,7 @@ impl Auth for AuthService {
             .log_in(&request.name, request.password.as_ref())
             .await
             .map_err(|error| for_resuming(error.into()))?;
-        let header = current_header(&client.handle().header());
+        let header = Some(client.handle().header());
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
@@ -176,7 +143,9 @@ impl Auth for AuthService {
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
         let (client, pb::AuthRoleGrantPermissionRequest { name: role, perm }) = open(request)?;
-        let permission = permission(perm).map_err(refusal)?;
+        let given = perm.ok_or_else(|| refusal(AuthError::PermissionNotGiven))?;
+        let known = user_table::permission(given);
+        let permission = known.ok_or_else(|| refusal(AuthError::InvalidChange))?;
         let header = change(&client, AuthChange::GrantPermission { role, permission }).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse {
             header,
@@ -217,7 +186,7 @@ impl Auth for AuthService {
     ) -> Answer<pb::AuthStatusResponse> {
         let (header, auth) = client_of(&request)?.read_auth(Need::Anyone).await?;
         Ok(Response::new(pb::AuthStatusResponse {
-            header: current_header(&header),
+            header: Some(header),
             enabled: auth.is_enabled(),
             auth_revision: auth.revision(),
         }))
@@ -232,7 +201,7 @@ impl Auth for AuthService {
         let (header, auth) = client.read_auth(Need::ReadUser(&request.name)).await?;
         let user = auth.user(&request.name).ok_or(AuthError::UserNotFound);
         Ok(Response::new(pb::AuthUserGetResponse {
-            header: current_header(&header),
+            header: Some(header),
             roles: user.map_err(refusal)?.roles.iter().cloned().collect(),
         }))
     }
@@ -244,7 +213,7 @@ impl Auth for AuthService {
     ) -> Answer<pb::AuthUserListResponse> {
         let (header, auth) = client_of(&request)?.read_auth(Need::Root).await?;
         Ok(Response::new(pb::AuthUserListResponse {
-            header: current_header(&header),
+            header: Some(header),
             users: auth.user_names().map(str::to_owned).collect(),
         }))
     }
@@ -269,8 +238,8 @@ impl Auth for AuthService {
             granted
         };
         Ok(Response::new(pb::AuthRoleGetResponse {
-            header: current_header(&header),
-            perm: granted.iter().map(proto_permission).collect(),
+            header: Some(header),
+            perm: granted.iter().map(user_table::permission_to_etcd).collect(),
         }))
     }
 
@@ -281,7 +250,7 @@ impl Auth for AuthService {
     ) -> Answer<pb::AuthRoleListResponse> {
         let (header, auth) = client_of(&request)?.read_auth(Need::Root).await?;
         Ok(Response::new(pb::AuthRoleListResponse {
-            header: current_header(&header),
+            header: Some(header),
             roles: auth.role_names().map(str::to_owned).collect(),
         }))
     }

@@ -16,14 +16,10 @@ const MANAGED_MEMBERSHIP_MESSAGE: &str = "etcdserver: an operator manages the me
      cluster: edit its RaftCluster instead (kubectl scale raftcluster, or spec.replicas)";
 
 pub(crate) struct ClusterService {
-    handle: Handle,
+    pub(super) handle: Handle,
 }
 
 impl ClusterService {
-    pub(crate) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
-
     fn check_change_allowed(&self) -> Result<(), Status> {
         if self.handle.is_managed() {
             let refusal = Status::failed_precondition(MANAGED_MEMBERSHIP_MESSAGE);

@@ -177,7 +177,6 @@ impl Entry {
     }
 }
 
-/// The condition that a key has this revision.
 fn key_has(key: &Bytes, target: CompareTarget) -> Compare {
     Compare {
         range: KeyRange::Key(key.clone()),

@@ -180,11 +180,9 @@ pub(crate) fn is_serializable(request: &pb::TxnRequest) -> bool {
 
 /// Builds a response header. `revision` is the one at which the answer was read or written.
 pub(crate) fn header(header: &Header, revision: i64) -> pb::ResponseHeader {
-    pb::ResponseHeader {
-        cluster_id: header.cluster_id,
-        member_id: header.member_id,
+    Header {
         revision,
-        raft_term: header.raft_term,
+        ..*header
     }
 }
 

@@ -23,13 +23,7 @@ use crate::http::{self, CannotServe};
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct HealthService {
-    handle: Handle,
-}
-
-impl HealthService {
-    pub(crate) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
+    pub(super) handle: Handle,
 }
 
 /// The answer of `List`: the status of each service by its name.

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use raftery_proto::insight as pb;
 use raftery_proto::insight::insight_server::Insight;
 use raftery_replica::accounts::{ClientName, Statement};
-use raftery_replica::client::LeaseTimes;
 use raftery_replica::handle::Handle;
 use raftery_replica::metrics::Histogram;
 use raftery_store::Usage;
@@ -158,7 +157,7 @@ impl Insight for InsightService {
             count: key.versions.count as u64,
             create_revision: key.versions.create_revision,
             compact_revision: key.compact_revision,
-            lease: key.lease.map(lease),
+            lease: key.lease,
         }))
     }
 
@@ -173,10 +172,10 @@ impl Insight for InsightService {
         let locks = (found.iter()).take_while(|(contest, ..)| fits(contest.holder.key()));
         let locks = Vec::from_iter(locks.map(|(contest, times, waiters)| pb::Lock {
             key: Bytes::copy_from_slice(contest.holder.key()),
-            lease: Some(lease(*times)),
+            lease: Some(*times),
             create_revision: contest.holder.create_revision,
             waiting: contest.waiting,
-            waiters: waiters.iter().copied().map(lease).collect(),
+            waiters: waiters.clone(),
         }));
         let is_complete = is_complete && locks.len() == found.len();
         respond(&self.0, None, move || pb::LocksResponse {
@@ -281,14 +280,6 @@ fn size(usage: Usage) -> pb::Size {
         versions: usage.versions,
         live_bytes: usage.live_bytes,
         total_bytes: usage.total_bytes,
-    }
-}
-
-fn lease(times: LeaseTimes) -> pb::Lease {
-    pb::Lease {
-        id: times.id,
-        ttl_seconds: times.ttl_s,
-        remaining_seconds: times.remaining_s,
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::iter;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
@@ -16,6 +16,7 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use hyper::body::Frame;
+use parking_lot::Mutex;
 use prost::Message;
 use raftery_proto::etcdserverpb as pb;
 use raftery_replica::answers::ReservedMemory;
@@ -199,7 +200,7 @@ where
         return response.map(|body| stream_in_pieces(reserved, Body::new(body)));
     }
     if let Some(EncodedStream(body)) = response.extensions_mut().remove() {
-        let body = std::mem::take(&mut *body.lock().expect("no holder of the lock panics"));
+        let body = std::mem::take(&mut *body.lock());
         return response.map(|_| body);
     }
     let Some(encoded) = response.extensions_mut().remove::<EncodedAnswer>() else {

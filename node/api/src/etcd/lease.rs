@@ -9,12 +9,10 @@ use raftery_proto::etcdserverpb::lease_server::Lease;
 use raftery_replica::client::Client;
 use raftery_replica::error::RequestError;
 use raftery_replica::grpc_status::for_resuming;
-use raftery_replica::handle::Header;
 use raftery_state::auth::AuthError;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{client_of, open};
-use crate::etcd::convert;
 use crate::etcd::large::respond;
 use crate::server::long_stream::serve_long;
 use crate::server::stream_move::{StreamMove, moved};
@@ -33,15 +31,11 @@ pub(crate) struct LeaseService(pub(crate) UnreadAnswers);
 type KeepAliveRequest = Result<pb::LeaseKeepAliveRequest, Status>;
 type KeepAliveResponse = Result<pb::LeaseKeepAliveResponse, Status>;
 
-fn current_header(header: &Header) -> Option<pb::ResponseHeader> {
-    Some(convert::header(header, header.revision))
-}
-
 /// Renews the leases of several requests. An error ends their stream, after the answers to all that succeeded.
 async fn keep_alive(client: Client, requests: Vec<KeepAliveRequest>) -> Vec<KeepAliveResponse> {
     // As in etcd, the header is older than the renewal. Otherwise a client could see a renewal succeed at a
     // revision at which the lease was already revoked.
-    let header = current_header(&client.handle().header());
+    let header = Some(client.handle().header());
     // Nothing follows a request that can't be read. Its error ends the stream.
     let mut failure = requests.iter().find_map(|request| request.clone().err());
     let requests = requests.into_iter().map_while(Result::ok);
@@ -99,7 +93,7 @@ impl Lease for LeaseService {
         let (client, request) = open(request)?;
         let (header, granted) = client.grant_lease(request.id, request.ttl).await?;
         Ok(Response::new(pb::LeaseGrantResponse {
-            header: current_header(&header),
+            header: Some(header),
             id: granted.id,
             ttl: granted.ttl_s.cast_signed(),
             error: String::new(),
@@ -113,7 +107,7 @@ impl Lease for LeaseService {
         let (client, request) = open(request)?;
         let header = client.revoke_lease(request.id).await?;
         Ok(Response::new(pb::LeaseRevokeResponse {
-            header: current_header(&header),
+            header: Some(header),
         }))
     }
 
@@ -145,7 +139,7 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let (client, pb::LeaseTimeToLiveRequest { id, keys }) = open(request)?;
         let (header, status, reserved) = client.lease_status(id, keys).await?;
-        let header = current_header(&header);
+        let header = Some(header);
         let response = move || match status {
             Some(status) => pb::LeaseTimeToLiveResponse {
                 header,
@@ -170,7 +164,7 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let (header, leases, reserved) = client_of(&request)?.leases().await?;
         let response = move || pb::LeaseLeasesResponse {
-            header: current_header(&header),
+            header: Some(header),
             leases: leases
                 .into_iter()
                 .map(|id| pb::LeaseStatus { id })

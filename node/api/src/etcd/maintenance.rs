@@ -20,14 +20,10 @@ use tracing::info;
 use super::{client_of, convert, downgrade, open};
 
 pub(crate) struct MaintenanceService {
-    handle: Handle,
+    pub(super) handle: Handle,
 }
 
 impl MaintenanceService {
-    pub(crate) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
-
     /// Does what an alarm request asks for. Returns the alarms for the answer: the active ones of the
     /// requested kind, or the one that was raised or ended.
     async fn handle_alarm(&self, request: &pb::AlarmRequest) -> Result<BTreeSet<Alarm>, Status> {
@@ -93,7 +89,7 @@ impl Maintenance for MaintenanceService {
         let alarms = self.handle_alarm(&request).await?;
         let header = self.handle.header();
         Ok(Response::new(pb::AlarmResponse {
-            header: Some(convert::header(&header, header.revision)),
+            header: Some(header),
             alarms: alarms.into_iter().map(proto_alarm).collect(),
         }))
     }
@@ -111,7 +107,7 @@ impl Maintenance for MaintenanceService {
             .unwrap_or(i64::MAX)
             .max(1);
         let mut response = pb::StatusResponse {
-            header: Some(convert::header(&header, header.revision)),
+            header: Some(header),
             version: ETCD_VERSION.to_owned(),
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size: db_bytes,
@@ -205,7 +201,7 @@ impl Maintenance for MaintenanceService {
         let (header, snapshot) = client_of(&request)?.snapshot(has_keys, may_lag).await?;
         let responses = stream::unfold(snapshot, move |mut snapshot| async move {
             let response = snapshot.next().await?.map(|chunk| pb::SnapshotResponse {
-                header: Some(convert::header(&header, header.revision)),
+                header: Some(header),
                 remaining_bytes: chunk.remaining_bytes,
                 blob: chunk.bytes,
                 version: ETCD_CLUSTER_VERSION.to_owned(),
@@ -245,7 +241,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
         let header = self.handle.header();
         Ok(Response::new(pb::DowngradeResponse {
-            header: Some(convert::header(&header, header.revision)),
+            header: Some(header),
             version: downgrade::answer(request.get_ref())?.to_owned(),
         }))
     }

@@ -9,7 +9,7 @@ mod departure;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use axum::Router;
@@ -23,6 +23,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use parking_lot::Mutex;
 use prost::Message;
 use raftery_proto::codec::LeanCodec;
 use raftery_proto::etcdserverpb as pb;
@@ -48,7 +49,6 @@ use crate::server::long_stream::serve_long;
 use crate::server::stream_move::{StreamMove, moved};
 use crate::server::unread::{FIRST_PIECE_BYTES, droppable, next_piece_bytes};
 
-/// The number of the field `events` in a response.
 const EVENTS_FIELD: u32 = 11;
 /// More events than this are encoded on a blocking thread.
 const QUICK_EVENT_BYTES_MAX: usize = 1 << 20;
@@ -191,16 +191,12 @@ impl Movable {
         Arc::new(Self { moves, departure })
     }
 
-    fn departure(&self) -> MutexGuard<'_, WatchDeparture> {
-        (self.departure.lock()).unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Completes when the member should request a progress notification, in order to end the stream after it.
     async fn needs_progress(movable: Option<&Self>) {
         if let Some(movable) = movable {
             movable.moves.wanted().await;
             sleep(SETTLED_AFTER).await;
-            if movable.departure().may_request_progress() && movable.moves.is_due() {
+            if movable.departure.lock().may_request_progress() && movable.moves.is_due() {
                 return;
             }
         }
@@ -229,14 +225,14 @@ async fn forward_requests(
         match message.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 if let Some(movable) = movable {
-                    (movable.departure()).on_create(create.progress_notify, Instant::now());
+                    (movable.departure.lock()).on_create(create.progress_notify, Instant::now());
                 }
                 requests.create(convert::watch_request(create)).await?;
             }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(cancel.watch_id).await?,
             Some(RequestUnion::ProgressRequest(_)) => {
                 if let Some(movable) = movable {
-                    movable.departure().on_progress_request();
+                    movable.departure.lock().on_progress_request();
                 }
                 requests.request_progress().await?;
             }
@@ -266,7 +262,7 @@ impl AnswerStream {
         let response = loop {
             let response = self.responses.next().await?;
             let delivery = self.movable.as_ref().map_or(Delivery::Send, |it| {
-                (it.departure()).on_response(&response, Instant::now(), || it.moves.is_due())
+                (it.departure.lock()).on_response(&response, Instant::now(), || it.moves.is_due())
             });
             self.has_left = delivery == Delivery::SendAndEnd;
             if delivery != Delivery::Drop {
@@ -293,7 +289,6 @@ impl AnswerStream {
     }
 }
 
-/// Returns a response without its events.
 fn response_head(handle: &Handle, response: &WatchResponse) -> pb::WatchResponse {
     let head = pb::WatchResponse {
         header: Some(convert::header(&handle.header(), response.revision)),
@@ -344,7 +339,6 @@ fn encode_list(list: &EventList, options: WatchOptions) -> Bytes {
     list.encoded(prev_kv, |events| encode_events(events, prev_kv))
 }
 
-/// Encodes the field `events` of a response.
 fn encode_events(events: &[Arc<Event>], prev_kv: bool) -> Bytes {
     let bytes_max = events
         .iter()

@@ -127,7 +127,7 @@ async fn read_ledger(page: &Metrics, handle: &Handle) {
     page.set("raftery_ledger_exported_index", "Raft index of the newest batch that is known to be exported", ledger.exported_index);
     page.set("raftery_ledger_pending", "Number of ledger batches that wait for export", ledger.pending);
     page.set("raftery_ledger_export_configured", "1 if this member is configured to export the ledger to MongoDB", ledger.mongodb);
-    page.set("raftery_ledger_export_failing", "1 while exporting the ledger fails", ledger.error.is_some());
+    page.set("raftery_ledger_export_failing", "1 while exporting the ledger fails", handle.view().export_status().last_error.is_some());
     page.set("raftery_ledger_lost", "Number of ledger batches that were dropped before their export", ledger.lost);
 }
 

@@ -1,8 +1,9 @@
 //! Logs requests that take longer than `--warning-unary-request-duration`.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftery_proto::insight::SlowRequest;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -32,7 +33,7 @@ impl SlowLog {
 
     pub(super) fn add(self: &Arc<Self>, request: SlowRequest) {
         let now = Instant::now();
-        let waits_until = self.backlog().add(request);
+        let waits_until = self.backlog.lock().add(request);
         if let Some(due) = waits_until.filter(|due| *due > now)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
@@ -46,7 +47,7 @@ impl SlowLog {
     }
 
     fn warn_if_due(&self, now: Instant) {
-        let Some((request, slow)) = self.backlog().take_if_due(now) else {
+        let Some((request, slow)) = self.backlog.lock().take_if_due(now) else {
             return;
         };
         let client = request.client.unwrap_or_default();
@@ -69,10 +70,6 @@ impl SlowLog {
             reason = "request took too long",
             "a request took longer than --warning-unary-request-duration"
         );
-    }
-
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().expect("no holder of the lock panics")
     }
 }
 

@@ -44,7 +44,6 @@ struct OpenMessage {
 }
 
 impl Encoder {
-    /// Begins a message of this size.
     pub(super) fn begin(message: MessageType, bytes: usize, out: &mut Vec<u8>) -> Self {
         let mut encoder = Self {
             open: Vec::new(),

@@ -5,7 +5,6 @@ use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Response, StatusCode};
 use tonic::{Code, Status};
 
-/// Returns an answer whose body is JSON.
 pub(super) fn json_response(body: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(body.into());
     response

@@ -33,7 +33,6 @@ pub(super) struct AuthorityRepair {
     turn_bytes: usize,
 }
 
-/// The next action of the connection.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Next {
     /// Passes these bytes to the library.

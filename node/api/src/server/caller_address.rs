@@ -1,13 +1,13 @@
 //! Where a connection comes from.
 
-use std::fmt;
 use std::net::IpAddr;
 
 /// The unit by which connections are limited and logged.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, derive_more::Display)]
 pub(crate) enum CallerAddress {
     Ip(IpAddr),
     /// Clients on a Unix socket have no address, so the ID of the process's user stands in.
+    #[display("local user {_0}")]
     User(u32),
 }
 
@@ -24,14 +24,5 @@ impl From<IpAddr> for CallerAddress {
     /// An address of IPv4 is the same in its mapped form.
     fn from(address: IpAddr) -> Self {
         Self::Ip(address.to_canonical())
-    }
-}
-
-impl fmt::Display for CallerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ip(address) => address.fmt(f),
-            Self::User(id) => write!(f, "local user {id}"),
-        }
     }
 }

@@ -57,7 +57,6 @@ const CANCELLED_REQUESTS_MAX: usize = 512;
 /// already. Clients do this when they are refused in the middle of a large request.
 const CONTINUED_REQUESTS_MAX: usize = 16 * CANCELLED_REQUESTS_MAX;
 
-/// The HTTP server of a port.
 pub(crate) type HttpServer = auto::Builder<RequestExecutor>;
 
 /// Creates a server for HTTP/1.1 and HTTP/2. Its limits permit what Go's clients do, which send all

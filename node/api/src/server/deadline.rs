@@ -44,7 +44,6 @@ pub(crate) fn exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
-/// Ends a streamed answer at the deadline.
 pub(crate) fn limit_answer(answer: Response<Body>, deadline: Option<Instant>) -> Response<Body> {
     match deadline {
         Some(deadline) if !answer.body().is_end_stream() => answer.map(|body| {

@@ -24,7 +24,6 @@ const HEAD_TIME_MAX: Duration = if cfg!(test) {
     Duration::from_secs(10)
 };
 
-/// The timer of one connection.
 #[derive(Clone)]
 pub(super) struct HeadTimer {
     place: Arc<Place>,

@@ -20,7 +20,6 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(10))
     .with_retries(6);
 
-/// An accepted connection.
 pub(crate) type Accepted = Either<TcpStream, UnixStream>;
 
 pub(crate) enum Listener {
@@ -72,7 +71,6 @@ pub(crate) fn descriptor(connection: &Accepted) -> BorrowedFd<'_> {
     }
 }
 
-/// Returns a second descriptor of a connection.
 pub(crate) fn duplicate(connection: &Accepted) -> io::Result<Socket> {
     descriptor(connection)
         .try_clone_to_owned()

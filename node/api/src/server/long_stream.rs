@@ -49,7 +49,6 @@ struct StreamPlace {
 }
 
 impl StreamPlaces {
-    /// Creates the places of a new connection.
     pub(crate) fn new(config: &NodeConfig) -> Self {
         let total = config.max_concurrent_streams - config.max_concurrent_streams / 4;
         Self {

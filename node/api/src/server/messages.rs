@@ -74,7 +74,6 @@ impl Message {
     }
 }
 
-/// The messages of one request.
 pub(crate) struct Messages {
     reception: Reception,
     caller: Caller,

@@ -6,12 +6,13 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 use tokio::sync::oneshot;
 
@@ -145,7 +146,7 @@ impl ClientTasks {
         if self.micros_in(Duration::ZERO) < late_at_us {
             return None;
         }
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         // A probe ends under this lock, so no task is left behind.
         (self.late_at_us.load(Relaxed) != NO_PROBE).then(|| queue.push(connection))
     }
@@ -170,7 +171,7 @@ impl ClientTasks {
                 true => (batch_tasks * 2).min(BATCH_TASKS_MAX),
                 false => (batch_tasks / 2).max(BATCH_TASKS_MIN),
             };
-            let mut queue = self.lock();
+            let mut queue = self.queue.lock();
             if queue.turns.is_empty() {
                 self.late_at_us.store(NO_PROBE, Relaxed);
                 return;
@@ -183,10 +184,6 @@ impl ClientTasks {
 
     fn micros_in(&self, time: Duration) -> u64 {
         (self.created_at.elapsed() + time).as_micros() as u64
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -273,6 +270,6 @@ mod tests {
         while all.late_at_us.load(Relaxed) != NO_PROBE {
             tokio::task::yield_now().await;
         }
-        assert!(all.lock().tasks.is_empty());
+        assert!(all.queue.lock().tasks.is_empty());
     }
 }

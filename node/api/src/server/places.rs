@@ -6,8 +6,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -37,7 +38,6 @@ pub(crate) enum NoPlace {
     },
 }
 
-/// The places that a port has for connections.
 #[derive(Debug)]
 pub(crate) struct Places {
     port: PortMetrics,
@@ -81,7 +81,7 @@ impl Places {
     /// `address` has few left, it is one of its own.
     pub(crate) fn close_idle(&self, address: CallerAddress) -> bool {
         let is_nearly_full = |used: u64, max: u64| used + max / NEARLY_FULL_FRACTION >= max;
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         let own = taken
             .by_address
             .get(&address)
@@ -109,7 +109,7 @@ impl Places {
             let free = self.connections_per_address_max() - client.connections;
             is_crowded(client.opening.len() as u64, free)
         };
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         if !taken.by_address.get(&address).is_some_and(is_at_own_limit) {
             let free = self.connections_max.saturating_sub(self.connections());
             let is_queue_full = taken.opening >= self.opening_max;
@@ -130,9 +130,8 @@ impl Places {
         Some(address)
     }
 
-    /// Takes a place for an opening connection from `address`.
     pub(crate) fn take(self: &Arc<Self>, address: CallerAddress) -> Result<Place, NoPlace> {
-        let taken = &mut *self.taken();
+        let taken = &mut *self.taken.lock();
         let connections = self.connections();
         if connections >= self.connections_max {
             return Err(self.refuse(NoPlace::Port { connections }));
@@ -175,10 +174,6 @@ impl Places {
         self.port.refused_connections.inc();
         reason
     }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// A connection's place among those that its port has.
@@ -201,7 +196,7 @@ impl Place {
     /// Lets the connection give way to new ones until the result is dropped.
     pub(crate) fn begin_idle(&self) -> IdlePlace {
         let (close, displaced) = oneshot::channel();
-        let taken = &mut *self.places.taken();
+        let taken = &mut *self.places.taken.lock();
         taken.last_number += 1;
         if let Some(client) = taken.by_address.get_mut(&self.address) {
             client.idle.insert(taken.last_number, close);
@@ -216,7 +211,7 @@ impl Place {
 
     /// From now on, other connections can displace this one only while it is idle.
     pub(crate) fn finish_opening(&self) {
-        let mut taken = self.places.taken();
+        let mut taken = self.places.taken.lock();
         if let Some(client) = taken.by_address.get_mut(&self.address)
             && client.opening.remove(&self.number).is_some()
         {
@@ -229,7 +224,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.finish_opening();
-        let by_address = &mut self.places.taken().by_address;
+        let by_address = &mut self.places.taken.lock().by_address;
         self.places.port.connections.dec();
         if let Some(client) = by_address.get_mut(&self.address) {
             client.connections -= 1;
@@ -251,7 +246,7 @@ pub(crate) struct IdlePlace {
 
 impl Drop for IdlePlace {
     fn drop(&mut self) {
-        if let Some(client) = self.places.taken().by_address.get_mut(&self.address) {
+        if let Some(client) = self.places.taken.lock().by_address.get_mut(&self.address) {
             client.idle.remove(&self.number);
         }
     }
@@ -287,7 +282,7 @@ mod tests {
 
         taken.clear();
         assert_eq!(port.connections.get(), 0);
-        assert!(places.taken().by_address.is_empty());
+        assert!(places.taken.lock().by_address.is_empty());
         places.take(flood).expect("free again");
     }
 
@@ -313,7 +308,7 @@ mod tests {
                 "the oldest go first"
             );
             flood.clear();
-            assert_eq!(places.taken().opening, 1);
+            assert_eq!(places.taken.lock().opening, 1);
             assert_eq!(places.port.opening_connections.get(), 1);
         }
     }
@@ -356,7 +351,7 @@ mod tests {
                 places.make_room(address);
                 flood.push(places.take(address).expect("free"));
             }
-            assert_eq!(places.taken().opening, opening);
+            assert_eq!(places.taken.lock().opening, opening);
             assert_eq!(flood[0].displaced.is_cancelled(), opening < 2_000);
         }
     }

@@ -101,7 +101,6 @@ struct ArrivingBody {
 }
 
 impl ArrivingBody {
-    /// Returns the next frame, or `None` at the end of the body.
     async fn next_frame(&mut self) -> Result<Option<Frame<Bytes>>, BoxError> {
         let refuse = || Status::from(self.pool.refuse());
         let reserved = self.reserved.as_mut().ok_or_else(refuse)?;

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use raftery_replica::availability::patience;
 use raftery_replica::handle::Handle;
 use socket2::Socket;
@@ -49,7 +50,7 @@ pub(crate) struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut sockets = self.standby.sockets();
+        let mut sockets = self.standby.sockets.lock();
         sockets.connections.remove(&self.number);
         sockets.listeners.remove(&self.number);
     }
@@ -85,7 +86,7 @@ impl Standby {
     }
 
     fn register(self: &Arc<Self>, insert: impl FnOnce(&mut Sockets, u64)) -> Registration {
-        let mut sockets = self.sockets();
+        let mut sockets = self.sockets.lock();
         sockets.last_number += 1;
         let number = sockets.last_number;
         insert(&mut sockets, number);
@@ -95,12 +96,8 @@ impl Standby {
         }
     }
 
-    fn sockets(&self) -> MutexGuard<'_, Sockets> {
-        self.sockets.lock().expect("no holder of the lock panics")
-    }
-
     fn close_connections(&self) {
-        for connection in self.sockets().connections.values() {
+        for connection in self.sockets.lock().connections.values() {
             // An error means that the client has left.
             let _ = connection.shutdown(Shutdown::Both);
         }
@@ -114,7 +111,7 @@ impl Standby {
         let served = runtime.block_on(async {
             let stop = CancellationToken::new();
             let mut ports = Vec::new();
-            for (socket, serve) in self.sockets().listeners.values() {
+            for (socket, serve) in self.sockets.lock().listeners.values() {
                 ports.push(serve(
                     Listener::register(socket.try_clone()?)?,
                     stop.clone(),

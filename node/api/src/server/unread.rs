@@ -50,7 +50,6 @@ impl UnreadAnswers {
         Self(Arc::new(Pool::in_turns(name, bytes, metrics).impatient()))
     }
 
-    /// Returns the pool for the pages of the ledger.
     pub(crate) fn for_ledger(handle: &Handle) -> Self {
         Self(handle.client_memory().pool(MemoryUse::LedgerPages))
     }

@@ -3,12 +3,13 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use axum::body::HttpBody;
 use bytes::Bytes;
 use hyper::body::{Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// No frames are taken while a connection keeps so many bytes here, because taking them opens its window again.
@@ -18,7 +19,6 @@ const PIECE_BYTES: usize = 16 << 10;
 
 type BodyItem = Option<Result<Frame<Bytes>, hyper::Error>>;
 
-/// The bodies of the requests of one connection.
 #[derive(Clone, Default)]
 pub(super) struct RequestBodies(Arc<Shared>);
 
@@ -51,7 +51,7 @@ impl RequestBodies {
             reader: Waker::noop().clone(),
             connection: Arc::clone(&self.0),
         }));
-        let mut queues = lock(&self.0.queues);
+        let mut queues = self.0.queues.lock();
         if queues.len() == queues.capacity() {
             queues.retain(|queue| queue.strong_count() > 0);
             // The next pruning comes only after as many requests as are open now.
@@ -67,9 +67,9 @@ impl RequestBodies {
         let mut kept_bytes = self.0.kept_bytes.subscribe();
         // The sender lives as long as `self`.
         drop(kept_bytes.wait_for(|bytes| *bytes < KEPT_BYTES_MAX).await);
-        let queues = lock(&self.0.queues).clone();
+        let queues = self.0.queues.lock().clone();
         for queue in queues.iter().filter_map(Weak::upgrade) {
-            lock(&queue).take_unread();
+            queue.lock().take_unread();
         }
     }
 }
@@ -115,7 +115,7 @@ impl HttpBody for RequestBody {
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<BodyItem> {
-        let mut queue = lock(&self.0);
+        let mut queue = self.0.lock();
         if let Some(piece) = queue.pieces.pop_front() {
             queue.release(piece.len());
             return Poll::Ready(Some(Ok(Frame::data(piece.into()))));
@@ -131,19 +131,15 @@ impl HttpBody for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        let queue = lock(&self.0);
+        let queue = self.0.lock();
         let has_more = queue.end.as_deref().is_some_and(Option::is_some);
         queue.pieces.is_empty() && !has_more && queue.incoming.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let queue = lock(&self.0);
+        let queue = self.0.lock();
         let rest = queue.incoming.size_hint().exact();
         let all = rest.map(|rest| rest + queue.kept_bytes() as u64);
         all.map(SizeHint::with_exact).unwrap_or_default()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 
 use super::*;
-use crate::{Invocation, parse_keeping};
+use crate::{Invocation, parse};
 
 const SECURE: &str = "
 listen-client-urls: https://0.0.0.0:1,http://127.0.0.1:2
@@ -48,7 +48,7 @@ fn parsed(
         .into_iter()
         .chain(flags.iter().copied());
     let variables = variables.iter().map(|(k, v)| (k.into(), v.into()));
-    let parsed = parse_keeping(args.map(OsString::from), variables, &|_, _| is_kept);
+    let parsed = parse(args.map(OsString::from), variables, &|_, _| is_kept);
     let Invocation::Run { config, .. } = parsed.expect("valid") else {
         panic!("printed");
     };

@@ -107,7 +107,7 @@ fn run(
 ) -> Result<(NodeConfig, Vec<String>), UsageError> {
     let args = std::iter::once("etcd".into()).chain(args.iter().map(OsString::from));
     let variables = variables.iter().map(|(k, v)| (k.into(), v.into()));
-    match parse(args, variables)? {
+    match parse(args, variables, &|_, _| false)? {
         Invocation::Run { config, ignored } => Ok((*config, ignored)),
         Invocation::Print(text) => panic!("printed {text}"),
     }

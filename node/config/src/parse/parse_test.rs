@@ -11,7 +11,7 @@ fn run_with(args: &[&str], variables: &[(&str, &str)]) -> Result<NodeConfig, Usa
     let variables = variables
         .iter()
         .map(|(k, v)| (OsString::from(k), OsString::from(v)));
-    match parse(args, variables)? {
+    match parse(args, variables, &|_, _| false)? {
         Invocation::Run { config, .. } => Ok(*config),
         Invocation::Print(text) => panic!("printed {text}"),
     }
@@ -21,7 +21,7 @@ fn printed(args: &[&str]) -> String {
     let args = std::iter::once("raftery-node")
         .chain(args.iter().copied())
         .map(OsString::from);
-    match parse(args, []).expect("prints") {
+    match parse(args, [], &|_, _| false).expect("prints") {
         Invocation::Print(text) => text,
         Invocation::Run { config, .. } => panic!("ran {config:?}"),
     }

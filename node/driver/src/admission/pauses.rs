@@ -28,7 +28,6 @@ const CREDIT_PER_SECOND: f64 = 0.01;
 const HISTORY: Duration = Duration::from_secs(10);
 const PRECISION: Duration = Duration::from_millis(2);
 
-/// The pauses of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
     /// When the commit index reached each value, the oldest first.

@@ -64,7 +64,6 @@ impl<K: Copy + Ord, T> Turns<K, T> {
         Some(item)
     }
 
-    /// Removes and returns the items for which `is_over` returns true.
     pub(super) fn extract(&mut self, is_over: impl Fn(&T) -> bool) -> Vec<T> {
         let (mut over, is_over) = (Vec::new(), |(_, item): &(usize, T)| is_over(item));
         self.queues.retain(|_, queue| {

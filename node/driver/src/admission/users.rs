@@ -77,7 +77,6 @@ impl<K: Copy + Ord, T> UserTurns<K, T> {
         Some(item)
     }
 
-    /// Removes and returns the items for which `is_over` returns true.
     pub(super) fn extract(&mut self, is_over: impl Fn(&T) -> bool) -> Vec<T> {
         let mut over = Vec::new();
         self.users.retain(|_, turns| {

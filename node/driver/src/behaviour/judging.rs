@@ -26,7 +26,6 @@ use crate::reports::{FollowerReport, Service, VerdictNotice};
 /// reported how they rated that leader.
 const FORMER_LEADER_JUDGED_IN: Window = Window(3);
 
-/// Measures and judges the behaviour of members.
 #[derive(Debug)]
 pub(super) struct MemberJudge {
     me: MemberId,
@@ -341,7 +340,6 @@ impl MemberJudge {
         }
     }
 
-    /// Returns true if this member leads.
     #[must_use]
     pub(super) fn is_leader(&self) -> bool {
         self.leading.is_some()

@@ -24,7 +24,6 @@ const CAMPAIGN_DELAY_STEP_DEFAULT: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(super) struct TimerAdjuster {
     adaptive: Option<AdaptiveTimers>,
-    /// This member's term.
     term: Term,
     has_leader: bool,
     election_timeout_max: Duration,

@@ -17,9 +17,7 @@ pub(super) struct DiskSpace {
     log_has_space: bool,
     /// Whether the disk had space for all entries that the store has applied.
     store_has_space: bool,
-    /// Whether the disk space reserve exists.
     has_reserve: bool,
-    /// Peers that have reported a full disk.
     pub(super) full_peers: BTreeSet<MemberId>,
 }
 
@@ -60,8 +58,7 @@ impl<C: Clients> Driver<C> {
         is_refused_by_leader || !self.has_space()
     }
 
-    /// Called when the disk has run out of space for `user`, or has space again.
-    pub fn on_space_changed(&mut self, now: Instant, user: SpaceUser, has_space: bool) {
+    pub(super) fn on_space_changed(&mut self, now: Instant, user: SpaceUser, has_space: bool) {
         let had_space = self.has_space();
         *match user {
             SpaceUser::Log => &mut self.space.log_has_space,

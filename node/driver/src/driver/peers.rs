@@ -10,7 +10,7 @@ use crate::clients::{Clients, WriteError};
 use crate::divergence::Proof;
 use crate::effect::Effect;
 use crate::link::Refusal;
-use crate::reports::{FollowerReport, Note};
+use crate::reports::Note;
 
 /// So many refused connections show that the leader is gone. Its last messages may arrive after the first ones. If
 /// it is still heard after all of them, it only can't be called.
@@ -81,8 +81,7 @@ impl<C: Clients> Driver<C> {
         }
     }
 
-    /// Called when nothing listens at the address of `peer`.
-    pub fn on_connection_refused(&mut self, now: Instant, peer: MemberId) {
+    pub(super) fn on_connection_refused(&mut self, now: Instant, peer: MemberId) {
         if let Some((leader, refusals)) = &mut self.refusing_leader
             && *leader == peer
             && *refusals < REFUSALS_MAX
@@ -92,8 +91,7 @@ impl<C: Clients> Driver<C> {
         }
     }
 
-    /// Called when a note has arrived.
-    pub fn on_note(&mut self, now: Instant, from: MemberId, note: Note) {
+    pub(super) fn on_note(&mut self, now: Instant, from: MemberId, note: Note) {
         match note {
             Note::Service(service) => self.work.behaviour.on_service(now, from, service),
             Note::Stopping => self.work.behaviour.peers().on_stopping(now, from),
@@ -129,18 +127,12 @@ impl<C: Clients> Driver<C> {
         }
     }
 
-    /// Called when `peer` has reported whether its disk is full.
-    pub fn on_peer_space(&mut self, peer: MemberId, is_full: bool) {
+    pub(super) fn on_peer_space(&mut self, peer: MemberId, is_full: bool) {
         if !is_full {
             self.space.full_peers.remove(&peer);
         } else if self.space.full_peers.insert(peer) {
             self.work.behaviour.on_event(peer, Event::DiskFilled);
         }
-    }
-
-    /// Called when a follower's report has arrived.
-    pub fn on_report(&mut self, from: MemberId, report: FollowerReport) {
-        self.work.behaviour.on_report(from, report);
     }
 
     /// Called when a command that was meant for `by` was refused by it, or was never sent.

@@ -36,7 +36,7 @@ impl<C: Clients> Driver<C> {
                 refusal = (self.choose_leader(now, to).err()).map(Response::TransferRefused);
             }
             Input::AcceptLoss => self.restores.accept_loss(),
-            Input::ClientLoad(load) => self.on_client_load(load),
+            Input::ClientLoad(load) => self.work.behaviour.service.on_load(load),
             Input::Stopping => self.announce_stop(now),
 
             Input::Message(message) => {
@@ -54,7 +54,7 @@ impl<C: Clients> Driver<C> {
             Input::LateRenewals(data) => self.on_late_renewals(now, data),
             Input::Refused(by, request, why) => self.on_refused(now, by, request, why),
             Input::RenewedBy(by, request, ttls) => self.on_renewed_by(now, by, request, &ttls),
-            Input::Report(from, report) => self.on_report(from, *report),
+            Input::Report(from, report) => self.work.behaviour.on_report(from, *report),
             Input::Note(from, note) => self.on_note(now, from, note),
 
             Input::StreamOpened(from, stream) => {
@@ -103,7 +103,7 @@ impl<C: Clients> Driver<C> {
             Input::ApplyProgress => self.on_apply_progress(now),
             Input::Installed(last, lease_clock_ms) => self.on_installed(now, last, lease_clock_ms),
             Input::MembersChanged(members) => self.on_members_changed(&members),
-            Input::SettingsChanged(settings) => self.on_settings_changed(settings),
+            Input::SettingsChanged(settings) => self.settings = settings,
             Input::ScoresChanged(scores) => self.on_scores_changed(now, &scores),
             Input::StageSealed => self.adoption.has_sealed_stage = true,
             Input::StageAdopted(index) => self.adoption.index = Some(index),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_raft::{Entry, Instant, LogId, LogIndex, MemberId, PersistSeq, ReadyHandler};
 use raftery_state::command::ClientRequestId;
-use raftery_state::{Leadership, Members, Settings};
+use raftery_state::{Leadership, Members};
 
 use super::Driver;
 use crate::clients::Clients;
@@ -13,8 +13,7 @@ use crate::effect::Effect;
 use crate::link::Outgoing;
 
 impl<C: Clients> Driver<C> {
-    /// Called when all batches up to `seq` are durable. The last sync took `sync_time`.
-    pub fn on_durable(&mut self, now: Instant, seq: PersistSeq, sync_time: Duration) {
+    pub(super) fn on_durable(&mut self, now: Instant, seq: PersistSeq, sync_time: Duration) {
         self.work.behaviour.on_durable(seq, sync_time);
         self.work.admission.on_sync(now, sync_time);
         self.raft.on_persisted(now, seq);
@@ -59,11 +58,6 @@ impl<C: Clients> Driver<C> {
     pub fn on_members_changed(&mut self, members: &Members) {
         let me = members.get(&self.work.me);
         self.is_added_as_voter = me.is_some_and(|me| me.promote_when_ready);
-    }
-
-    /// Called after a start, and when the applied settings have changed.
-    pub fn on_settings_changed(&mut self, settings: Settings) {
-        self.settings = settings;
     }
 
     /// Called when the entries up to `durable` are durable in the store, whose snapshot would have `snapshot_bytes`.

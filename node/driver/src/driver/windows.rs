@@ -71,11 +71,6 @@ impl<C: Clients> Driver<C> {
         }
     }
 
-    /// Called about once a second with the [load](behaviour::Situation::load) of this member's clients.
-    pub fn on_client_load(&mut self, load: u64) {
-        self.work.behaviour.service.on_load(load);
-    }
-
     pub(super) fn adjust_timers(&mut self, now: Instant) {
         if let Some(timers) = self.work.behaviour.adjust_timers(now, &mut self.raft) {
             debug!(?timers, "timers adjusted to measured delays");

@@ -37,7 +37,6 @@ pub(crate) async fn revoke_expired_leases(running: Arc<RunningMember>) {
     }
 }
 
-/// Returns the present term if this member leads.
 fn led_term(running: &RunningMember) -> Option<Term> {
     let status = running.raft_status();
     (status.role == RoleKind::Leader).then_some(status.term)

@@ -2,6 +2,7 @@
 //! quorum, and count only the keys that the client may read.
 
 use bytes::Bytes;
+use raftery_proto::insight::Lease;
 use raftery_state::auth::{Auth, Need};
 use raftery_store::{
     Children, Claim, Contest, KeyPage, KeyPageScan, KeyRange, KeyVersions, LockScan, UsageScan,
@@ -13,24 +14,13 @@ use crate::error::RequestError;
 use crate::running::RunningMember;
 use crate::watch::LaggingStream;
 
-/// A lease, with its times in seconds.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeaseTimes {
-    /// The lease.
-    pub id: i64,
-    /// The time to live after each renewal.
-    pub ttl_s: u64,
-    /// The time until it expires.
-    pub remaining_s: u64,
-}
-
 /// The history of a key.
 #[derive(Clone, Debug)]
 pub struct InspectedKey {
     /// Its writes.
     pub versions: KeyVersions,
     /// Its present lease.
-    pub lease: Option<LeaseTimes>,
+    pub lease: Option<Lease>,
     /// A write from before this revision must be read at this revision.
     pub compact_revision: i64,
 }
@@ -79,7 +69,7 @@ impl Client {
         let state = running.read_state_between_entries().await;
         let versions = state.store.key_versions(range.start(), limit);
         Ok(InspectedKey {
-            lease: LeaseTimes::read(running, &state, versions.lease),
+            lease: lease_times(running, &state, versions.lease),
             compact_revision: state.store.compact_revision(),
             versions,
         })
@@ -94,7 +84,7 @@ impl Client {
         &self,
         prefix: &[u8],
         limit: usize,
-    ) -> Result<(Vec<(Contest, LeaseTimes, Vec<LeaseTimes>)>, bool), RequestError> {
+    ) -> Result<(Vec<(Contest, Lease, Vec<Lease>)>, bool), RequestError> {
         let running = self.handle().running_and_open()?;
         let mut scan = LockScan::new(self.readable_below(prefix).await?);
         let step = move |state: &State, visits| scan.step(&state.store, visits);
@@ -102,7 +92,7 @@ impl Client {
         let is_complete = is_complete && contests.len() <= limit;
         let state = running.read_state().await;
         let with_lease = contests.into_iter().take(limit).filter_map(|contest| {
-            let read = |claim: &Claim| LeaseTimes::read(running, &state, claim.lease);
+            let read = |claim: &Claim| lease_times(running, &state, claim.lease);
             let lease = read(&contest.holder)?;
             let waiters = contest.waiters.iter().filter_map(read).collect();
             Some((contest, lease, waiters))
@@ -146,13 +136,11 @@ impl Client {
     }
 }
 
-impl LeaseTimes {
-    fn read(running: &RunningMember, state: &State, id: i64) -> Option<Self> {
-        let leases = &state.cluster.leases;
-        leases.get(id).map(|lease| Self {
-            id,
-            ttl_s: lease.ttl_s,
-            remaining_s: leases.remaining_s(lease, running.shared.lease_clock_ms()),
-        })
-    }
+fn lease_times(running: &RunningMember, state: &State, id: i64) -> Option<Lease> {
+    let leases = &state.cluster.leases;
+    leases.get(id).map(|lease| Lease {
+        id,
+        ttl_seconds: lease.ttl_s,
+        remaining_seconds: leases.remaining_s(lease, running.shared.lease_clock_ms()),
+    })
 }

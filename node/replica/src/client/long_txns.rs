@@ -16,7 +16,6 @@ use crate::running::RunningMember;
 
 const POOL: &str = "long_txns";
 
-/// Admits the long transactions of a member.
 #[derive(Debug)]
 pub(super) struct LongTxns {
     /// The most keys that may be read while all other writes wait.

@@ -5,9 +5,10 @@
 mod range_stream;
 mod repeats;
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raftery_state::QUICK_VISITS_MAX;
 use raftery_state::auth::{AuthError, Login, Need};
 use raftery_store::{
@@ -98,7 +99,6 @@ pub(super) async fn check_many_keys(
     run_blocking(running, visit).await.map(drop)
 }
 
-/// Reads a range.
 pub(super) async fn read_range(
     running: &Arc<RunningMember>,
     login: &Login,
@@ -179,7 +179,7 @@ pub(super) async fn execute_read_txn(
     }
     let (permit, login, op) = (Mutex::new(permit), login.clone(), op.clone());
     let read = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
-        let permit = permit.lock().ok().and_then(|mut permit| permit.take());
+        let permit = permit.lock().take();
         let cold = running.lock_state().store.cold_txn_values(&op);
         cold.fetch();
         let state = running.state.read_between_entries();
@@ -244,7 +244,7 @@ pub(super) async fn scan<T: Send + 'static>(
 ) -> Result<T, RequestError> {
     let step = Mutex::new(step);
     let scan = move |running: &RunningMember, reservation: &mut Reservation<'_>| {
-        let mut step = step.lock().expect("no holder of the lock panics");
+        let mut step = step.lock();
         run_in_steps(reservation, |_| {
             Ok(step(&running.state.read_between_entries(), STEP_VISITS))
         })
@@ -397,30 +397,14 @@ fn run_in_steps<T>(
 }
 
 /// The reason why the answer to a read wasn't produced.
+#[derive(derive_more::From)]
 enum ReadFailure {
     /// The answer takes this many bytes, and other answers use the memory at the moment.
     NoMemory(u64),
     /// A compaction has overtaken the read.
     Compacted,
+    #[from(RequestError, ReadError, StoreError)]
     Failed(RequestError),
-}
-
-impl From<RequestError> for ReadFailure {
-    fn from(error: RequestError) -> Self {
-        Self::Failed(error)
-    }
-}
-
-impl From<ReadError> for ReadFailure {
-    fn from(error: ReadError) -> Self {
-        Self::Failed(error.into())
-    }
-}
-
-impl From<StoreError> for ReadFailure {
-    fn from(error: StoreError) -> Self {
-        Self::Failed(error.into())
-    }
 }
 
 /// Reserves memory for an answer that is being read.

@@ -4,8 +4,8 @@
 //! If the list succeeded, their next watch would reach the same revision, again and again.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use raftery_store::StoreError;
 
 use crate::limits::caller::Caller;
@@ -19,7 +19,7 @@ pub(super) struct SkippedRevisions(Mutex<BTreeMap<Caller, i64>>);
 
 impl SkippedRevisions {
     pub(super) fn add(&self, caller: Caller, revision: i64) {
-        let mut all = self.0.lock().expect("no holder of the lock panics");
+        let mut all = self.0.lock();
         if all.len() >= CALLERS_MAX {
             all.clear();
         }
@@ -32,7 +32,7 @@ impl SkippedRevisions {
         if requested <= 0 {
             return Ok(());
         }
-        let all = self.0.lock().expect("no holder of the lock panics");
+        let all = self.0.lock();
         match all.get(&Caller::current()) {
             Some(&compact_revision) if requested < compact_revision => Err(StoreError::Compacted {
                 requested,

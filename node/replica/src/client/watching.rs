@@ -3,10 +3,11 @@
 mod watched_ranges;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use raftery_state::auth::{Auth, AuthError, Login, Need};
 use raftery_store::KeyRange;
 use raftery_watch::{NO_WATCH_ID, WatchContent, WatchError, WatchRequest, WatchResponse};
@@ -17,6 +18,7 @@ use super::Client;
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
 use crate::limits::pool::Transfer;
+use crate::watch::StreamRequest;
 use crate::watch::{WatchRequests, WatchResponses};
 
 /// The ranges of the requested watchers that have no response yet, oldest first.
@@ -75,30 +77,30 @@ impl WatchSender {
     /// [`RequestError::Stopped`].
     pub async fn create(&mut self, request: WatchRequest) -> Result<(), RequestError> {
         let allowed = self.client.authorize_keys(Need::Read(&request.range)).await;
-        lock(&self.requested).push_back(copy(&request.range));
-        match allowed {
+        self.requested.lock().push_back(copy(&request.range));
+        let request = match allowed {
             // As in etcd, a negative revision is the first reason for a refusal.
-            Err(denial) if request.start_revision >= 0 => {
-                self.requests.refuse(refusal(denial)).await
-            }
-            _ => self.requests.create(request).await,
-        }
+            Err(denial) if request.start_revision >= 0 => StreamRequest::Refuse(refusal(denial)),
+            _ => StreamRequest::Create(request),
+        };
+        self.requests.send(request).await
     }
 
-    /// See [`WatchRequests::cancel`].
+    /// Cancels a watcher. There is no response if it doesn't exist.
     ///
     /// # Errors
     /// [`RequestError::Stopped`].
     pub async fn cancel(&self, watch_id: i64) -> Result<(), RequestError> {
-        self.requests.cancel(watch_id).await
+        self.requests.send(StreamRequest::Cancel(watch_id)).await
     }
 
-    /// See [`WatchRequests::request_progress`].
+    /// Asks for the revision up to which all watchers of the stream have got their events. There is no
+    /// response if one of them lags or begins later.
     ///
     /// # Errors
     /// [`RequestError::Stopped`].
     pub async fn request_progress(&self) -> Result<(), RequestError> {
-        self.requests.request_progress().await
+        self.requests.send(StreamRequest::Progress).await
     }
 }
 
@@ -137,7 +139,7 @@ impl WatchReceiver {
         match response.content {
             WatchContent::Events(..) | WatchContent::Fragment(..) | WatchContent::Progress => {}
             WatchContent::Created => {
-                let range = lock(&self.requested).pop_front();
+                let range = self.requested.lock().pop_front();
                 let range = range.ok_or(RequestError::Stopped)?;
                 self.client.check_stream(Need::Read(&range))?;
                 let is_user = matches!(self.client.login, Login::User { .. });
@@ -148,7 +150,7 @@ impl WatchReceiver {
                 };
                 self.watched.insert(id, range);
             }
-            WatchContent::Refused(_) => drop(lock(&self.requested).pop_front()),
+            WatchContent::Refused(_) => drop(self.requested.lock().pop_front()),
             WatchContent::Cancelled | WatchContent::Compacted { .. } => {
                 self.watched.remove(response.watch_id);
             }
@@ -159,10 +161,6 @@ impl WatchReceiver {
         }
         Ok(())
     }
-}
-
-fn lock(requested: &Requested) -> MutexGuard<'_, VecDeque<KeyRange>> {
-    requested.lock().expect("no holder of the lock panics")
 }
 
 /// Copies a range, so that it doesn't keep the buffer of its connection alive.

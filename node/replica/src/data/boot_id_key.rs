@@ -15,13 +15,9 @@ pub(crate) const BOOT_ID_KEY_FILE: &str = "start-key";
 const KEY_BYTES: usize = 32;
 
 /// A secret key in the data directory. Copies of the directory contain the same key.
+#[derive(derive_more::Debug)]
+#[debug("BootIdKey")]
 pub(crate) struct BootIdKey([u8; KEY_BYTES]);
-
-impl std::fmt::Debug for BootIdKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("BootIdKey")
-    }
-}
 
 impl BootIdKey {
     /// Reads the key in `data_dir`, or creates one.

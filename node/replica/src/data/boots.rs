@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftery_fs::{Fs, RealFs, small};
 use raftery_raft::MemberId;
 use tracing::{error, warn};
@@ -88,7 +88,7 @@ impl<F: Fs> PeerBoots<F> {
     /// caller must call [`PeerBoots::save`] after [`Boot::saved_after`]. Never waits for the disk.
     #[must_use]
     pub(crate) fn remember(&self, peer: MemberId, boot: Boot) -> bool {
-        let mut boots = self.known.lock().expect("no holder of the lock panics");
+        let mut boots = self.known.lock();
         let known = boots.get(&peer);
         let is_new = known.is_none_or(|known| boot.number > known.number);
         if is_new {
@@ -99,7 +99,7 @@ impl<F: Fs> PeerBoots<F> {
 
     /// Adds a start to the file, unless that has a later one, and waits for the sync.
     pub(crate) fn save(&self, peer: MemberId, boot: Boot) {
-        let mut saved = self.saved.lock().expect("no holder of the lock panics");
+        let mut saved = self.saved.lock();
         let known = saved.entry(peer).or_insert(boot);
         if boot.number > known.number {
             *known = boot;
@@ -133,9 +133,8 @@ impl<F: Fs> PeerBoots<F> {
         }
     }
 
-    /// Returns the latest known start of `peer`.
     pub(crate) fn latest(&self, peer: MemberId) -> Option<Boot> {
-        let boots = self.known.lock().expect("no holder of the lock panics");
+        let boots = self.known.lock();
         boots.get(&peer).copied()
     }
 }
@@ -164,7 +163,6 @@ pub(crate) fn increment_boot_count<F: Fs>(fs: &F, data_dir: &Path) -> io::Result
     Ok(now)
 }
 
-/// Returns the number of the starts that are counted.
 pub(crate) fn boot_count<F: Fs>(fs: &F, data_dir: &Path) -> io::Result<u64> {
     let path = data_dir.join(BOOT_COUNT_FILE);
     Ok(small::read_with(fs, &path, parse_boot_count)?.unwrap_or(0))
@@ -221,7 +219,7 @@ mod tests {
         fs.create_dir_all(dir).unwrap();
         let boots = PeerBoots::open(fs, dir).unwrap();
         // `save` holds this lock during its sync.
-        let _writing = boots.saved.lock().unwrap();
+        let _writing = boots.saved.lock();
         let boot = Boot { number: 1, id: 11 };
         assert!(boots.remember(MemberId(1), boot));
         assert_eq!(boots.latest(MemberId(1)), Some(boot));

@@ -30,7 +30,6 @@ pub fn unused_path<F: Fs>(fs: &F, dir: &Path, stem: &str) -> PathBuf {
     dir.join(unused.expect("there are more candidates than names"))
 }
 
-/// Returns true if the data directory contains etcd's database.
 pub(super) fn has_etcd_database<F: Fs>(fs: &F, data_dir: &Path) -> bool {
     fs.open_read_only(&data_dir.join("member/snap/db")).is_ok()
 }

@@ -14,7 +14,6 @@ use tracing::error;
 /// How long to wait before the file is written again, for instance on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The file with the proof.
 #[derive(Clone, Debug)]
 pub(crate) struct QuarantineFile(PathBuf);
 

@@ -41,7 +41,6 @@ const MARGIN_CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// How long to wait before another attempt to create the reserve.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Returns the size of the reserve for this segment size.
 pub(crate) const fn reserve_bytes(segment_bytes: u64) -> u64 {
     RESERVE_SEGMENTS * segment_bytes
 }

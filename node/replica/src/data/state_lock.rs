@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 
 use crate::request_threads;
 
-/// The replicated state on this member's disk.
 pub(crate) type State = raftery_state::State<RealFs>;
 
 /// How often a task yields to other tasks before a separate thread waits for the lock.

@@ -11,7 +11,6 @@ use tracing::warn;
 
 const FILE: &str = "upgrade-trial";
 
-/// The trial clock of this process.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnTrial {
     path: PathBuf,

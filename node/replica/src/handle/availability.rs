@@ -45,18 +45,12 @@ impl Handle {
             .map_or(Ok(()), |_| Err(RequestError::Quarantined))
     }
 
-    /// Like [`Handle::fell_behind`], and returns the error that ends open streams.
+    /// Completes once this member can't keep up with its cluster, or is quarantined. Returns the error that ends
+    /// open streams.
     pub async fn stopped_serving(&self) -> RequestError {
-        self.fell_behind().await;
+        let has_stopped = |now| matches!(now, Availability::Behind | Availability::Quarantined);
+        self.wait_for_availability(has_stopped).await;
         (self.check_not_quarantined().err()).unwrap_or(RequestError::Behind)
-    }
-
-    /// Completes once this member can't keep up with its cluster, or is quarantined.
-    pub async fn fell_behind(&self) {
-        self.wait_for_availability(|now| {
-            matches!(now, Availability::Behind | Availability::Quarantined)
-        })
-        .await;
     }
 
     async fn wait_for_availability(&self, is_wanted: fn(Availability) -> bool) -> Availability {

@@ -139,11 +139,11 @@ impl Handle {
         Ok(find_deviating(&hashes, members.len()))
     }
 
-    /// Hashes this member's keys for another member, once everything is applied that was committed before.
+    /// Hashes this member's keys, also during an import, once everything is applied that was committed before.
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn hash_keys_for_peer(&self, revision: i64) -> Result<KvHash, RequestError> {
+    pub async fn hash_latest_keys(&self, revision: i64) -> Result<KvHash, RequestError> {
         self.linearizable_barrier().await?;
         self.hash_own_keys(revision).await
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raftery_state::live_move::{self, Move, MovePhase, MoveStep};
 use raftery_state::{ImportError, ImportSource};
-use raftery_store::{ImportedWrite, KvHash, WritePosition};
+use raftery_store::{ImportedWrite, WritePosition};
 use tracing::info;
 
 use super::Imports;
@@ -50,15 +50,6 @@ impl Imports<'_> {
             position: live_move::position(&state.store),
             compact_revision: state.store.compact_revision(),
         })
-    }
-
-    /// Calculates HashKV, also while the cluster imports.
-    ///
-    /// # Errors
-    /// If the store lacks the revision.
-    pub async fn hash_imported(&self, revision: i64) -> Result<KvHash, RequestError> {
-        self.linearizable_barrier().await?;
-        self.hash_own_keys(revision).await
     }
 
     /// Returns true if clients' requests wait for the end of a move.

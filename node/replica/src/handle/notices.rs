@@ -1,14 +1,12 @@
 //! Warnings that a member gives about itself, in its log and in `raftery status`.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use raftery_proto::insight::Notice;
 use tracing::warn;
 
 use super::StatusView;
-
-const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The text of each notice by its title.
 #[derive(Debug, Default)]
@@ -18,7 +16,7 @@ impl StatusView<'_> {
     /// Shows a warning until it is withdrawn, and logs it if it is new. `title` states the fact in a few lowercase
     /// words. `text` consists of sentences, and ends with the remedy.
     pub fn raise_notice(&self, title: &'static str, text: String) {
-        let mut notices = self.shared.notices.0.lock().expect(NOT_POISONED);
+        let mut notices = self.shared.notices.0.lock();
         if notices.get(title) != Some(&text) {
             warn!("{title}. {text}");
             notices.insert(title, text);
@@ -27,13 +25,13 @@ impl StatusView<'_> {
 
     /// Ends the warning with this title, if there is one.
     pub fn withdraw_notice(&self, title: &str) {
-        (self.shared.notices.0.lock().expect(NOT_POISONED)).remove(title);
+        self.shared.notices.0.lock().remove(title);
     }
 
     /// Returns the current warnings.
     #[must_use]
     pub fn notices(&self) -> Vec<Notice> {
-        let notices = self.shared.notices.0.lock().expect(NOT_POISONED);
+        let notices = self.shared.notices.0.lock();
         Vec::from_iter(notices.iter().map(|(title, text)| Notice {
             title: (*title).to_owned(),
             text: text.clone(),

@@ -1,11 +1,12 @@
 //! Passes the steps of a staged import to all members, and takes them on this one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use prost::Message;
 use raftery_proto::Failure;
 use raftery_proto::imports::{self as pb, Position};
@@ -39,7 +40,7 @@ impl Imports<'_> {
         let running = self.running()?;
         if stage.records.is_none() {
             self.check_takes_stage().await?;
-            *lock(&running.fan_out) =
+            *running.fan_out.lock() =
                 Arc::new(Mutex::new(FanOut::for_import_of(stage.total_bytes)));
         }
         let last = (stage.records.as_ref()).and_then(|it| it.records.last());
@@ -233,22 +234,22 @@ async fn ask_members(
     use futures::future::Either::{Left, Right};
     let (me, began) = (running.me.id, Instant::now());
     let membership = running.raft_status().membership.clone();
-    let fan_out = &*Arc::clone(&lock(&running.fan_out));
+    let fan_out = &*Arc::clone(&running.fan_out.lock());
     let asked = membership
         .members()
-        .filter(|id| !lock(fan_out).is_left_out(*id));
+        .filter(|id| !fan_out.lock().is_left_out(*id));
     let mut pending = BTreeSet::from_iter(asked.chain([me]));
     let calls = pending.iter().filter(|id| **id != me).map(|&id| {
-        let step = step_for(&lock(fan_out), id);
+        let step = step_for(&fan_out.lock(), id);
         Left(async move { (id, ask(running, fan_out, id, step).await) })
     });
     let mut calls = FuturesUnordered::from_iter(calls);
     calls.push(Right(async { (me, own.await) }));
     let record = |id: MemberId, response: Result<StageState, Status>| {
-        if let (Err(status), false) = (&response, lock(fan_out).is_left_out(id)) {
+        if let (Err(status), false) = (&response, fan_out.lock().is_left_out(id)) {
             warn!(member = %id, reason = status.message(), "a member cannot stage the import");
         }
-        lock(fan_out).on_response(id, response);
+        fan_out.lock().on_response(id, response);
     };
     let (mut states, mut enough_at) = (BTreeMap::new(), None);
     let mut deadline = began + QUORUM_TIMEOUT;
@@ -260,18 +261,18 @@ async fn ask_members(
         record(id, response);
         let is_enough = |has: &dyn Fn(MemberId) -> bool| has(me) && membership.has_quorum(has);
         if !is_enough(&|id| states.contains_key(&id) || pending.contains(&id)) {
-            return Err(lock(fan_out).failure());
+            return Err(fan_out.lock().failure());
         }
         if enough_at.is_none() && is_enough(&|id| states.contains_key(&id)) {
             let now = *enough_at.insert(Instant::now());
-            deadline = deadline.min(now + lock(fan_out).extra_wait(bytes, now - began));
+            deadline = deadline.min(now + fan_out.lock().extra_wait(bytes, now - began));
         }
     }
     for id in pending {
         record(id, Err(Status::unavailable("it responds too slowly")));
     }
-    let enough_at = enough_at.ok_or_else(|| lock(fan_out).failure())?;
-    lock(fan_out).on_waited(enough_at.elapsed());
+    let enough_at = enough_at.ok_or_else(|| fan_out.lock().failure())?;
+    fan_out.lock().on_waited(enough_at.elapsed());
     Ok(states)
 }
 
@@ -281,9 +282,9 @@ async fn ask(
     id: MemberId,
     step: Step,
 ) -> Result<StageState, Status> {
-    let known = lock(fan_out).clients.get(&id).cloned();
+    let known = fan_out.lock().clients.get(&id).cloned();
     let mut client = known.map_or_else(|| running.bulk_client_for(id), Ok)?;
-    lock(fan_out).clients.insert(id, client.clone());
+    fan_out.lock().clients.insert(id, client.clone());
     let request = StageRequest {
         cluster_id: running.me.cluster_id,
         lineage: running.me.lineage,
@@ -321,8 +322,4 @@ fn progress(state: &StageState, stage: &pb::Stage) -> pb::Progress {
         total_bytes: stage.total_bytes.max(state.done_bytes),
         ..pb::Progress::default()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

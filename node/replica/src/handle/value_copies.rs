@@ -19,7 +19,6 @@ use crate::running::RunningMember;
 use crate::tasks::driver::Input;
 use crate::transport::codec::{decode_log_id, decode_stamp, encode_log_id, encode_stamp};
 
-/// The most values in one call.
 pub(super) const CALL_VALUES_MAX: usize = 256;
 /// A call takes no further value once it has this size.
 pub(super) const CALL_BYTES: u64 = 1 << 20;

@@ -17,7 +17,6 @@ use crate::data::identity::lineage_name;
 use crate::data::state_lock::read_rows;
 use crate::data::volume::VolumeSpace;
 use crate::running::RunningMember;
-use crate::tasks::export::ExportHandle;
 
 /// A follower that lacks at most this many entries counts as caught up.
 const CAUGHT_UP_LAG_MAX: u64 = 1_000;
@@ -51,10 +50,6 @@ pub struct LedgerStatus {
     pub exported_index: u64,
     /// The number of batches that wait for export.
     pub pending: u64,
-    /// The reason why the export fails at the moment. Only the leader exports.
-    pub error: Option<String>,
-    /// What needs attention although the export works.
-    pub warning: Option<String>,
     /// The number of batches that were dropped before their export; 0 if no MongoDB is configured.
     pub lost: u64,
     /// The time since the end of the last judged window, by the wall clocks of the leader and this
@@ -142,7 +137,7 @@ impl StatusView<'_> {
     #[must_use]
     pub fn export_status(&self) -> raftery_export::ExportStatus {
         let export = self.running_cell().get().and_then(|it| it.export.as_ref());
-        export.map(ExportHandle::status).unwrap_or_default()
+        export.map(|it| it.borrow().clone()).unwrap_or_default()
     }
 
     /// Returns the state of the ledger and its export.
@@ -167,8 +162,6 @@ impl StatusView<'_> {
             judged_ago_ms: ledger
                 .last_window_end_unix_ms()
                 .map(|at| clock::wall_clock_ms().saturating_sub(at)),
-            error: running.export.as_ref().and_then(ExportHandle::error),
-            warning: running.export.as_ref().and_then(ExportHandle::warning),
         }
     }
 

@@ -1,10 +1,12 @@
 //! Counts the requests, bytes and time of each client, and finds the busiest ones. A client is a user at an address.
 
 use std::collections::HashMap;
-use std::ops::{AddAssign, Sub};
+use std::ops::Sub;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Beyond so many accounts, the quietest ones without a connection are dropped.
 const ACCOUNTS_KEPT: usize = 2_048;
@@ -18,7 +20,7 @@ const RATE_PERIOD_MAX: Duration = Duration::from_secs(10);
 const LEASES_KEPT: usize = 14_000;
 
 /// The name of a client.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ClientName {
     /// Empty without a login.
     pub user: Arc<str>,
@@ -27,7 +29,7 @@ pub struct ClientName {
 }
 
 /// The counters of one client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Account {
     /// The client.
     pub name: ClientName,
@@ -38,7 +40,7 @@ pub struct Account {
 }
 
 /// The values of an account's counters.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, derive_more::AddAssign)]
 pub struct Traffic {
     /// Calls. A stream counts once.
     pub requests: u64,
@@ -76,7 +78,6 @@ struct Table {
     rows: HashMap<ClientName, Row>,
     /// The number of rows at which quiet ones are dropped. Accounts with connections stay, so it may grow.
     rows_max: usize,
-    /// The traffic of the accounts that were dropped.
     dropped: Traffic,
     /// The times of [`Row::marks`].
     marked_at: [Instant; 2],
@@ -105,7 +106,7 @@ impl Accounts {
 
     /// Returns the account of a client. It stays in the table while anybody holds it.
     pub fn open(&self, name: ClientName) -> Arc<Account> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         if table.rows.len() >= table.rows_max {
             table.drop_quiet_rows();
         }
@@ -118,7 +119,7 @@ impl Accounts {
 
     /// Returns the traffic of all clients that the member has ever had.
     pub fn total(&self) -> Traffic {
-        let table = lock(&self.table);
+        let table = self.table.lock();
         let mut total = table.dropped;
         (table.rows.values()).for_each(|row| total += row.account.traffic());
         total
@@ -126,7 +127,7 @@ impl Accounts {
 
     /// Returns up to `limit` clients, the busiest first. Recent traffic is that since an earlier call.
     pub fn busiest(&self, now: Instant, limit: usize) -> Vec<Statement> {
-        let table = &mut *lock(&self.table);
+        let table = &mut *self.table.lock();
         if now - table.marked_at[1] >= RATE_PERIOD_MIN {
             table.marked_at = [table.marked_at[1], now];
             for row in table.rows.values_mut() {
@@ -149,7 +150,7 @@ impl Accounts {
 
     /// Lets recent traffic count from `now` if it would otherwise cover a long time. Returns true if it did.
     pub fn restart_old_rates(&self, now: Instant) -> bool {
-        let table = &mut *lock(&self.table);
+        let table = &mut *self.table.lock();
         let is_old = now - table.marked_at[0] > RATE_PERIOD_MAX;
         if is_old {
             table.marked_at = [now; 2];
@@ -160,7 +161,7 @@ impl Accounts {
 
     /// Returns the client that last requested or renewed a lease at this member, and when it did.
     pub fn renewer(&self, lease: i64) -> Option<(ClientName, Instant)> {
-        let renewals = lock(&self.renewals);
+        let renewals = self.renewals.lock();
         renewals.iter().find_map(|it| it.get(&lease)).cloned()
     }
 
@@ -170,7 +171,7 @@ impl Accounts {
         client: &ClientName,
         leases: impl IntoIterator<Item = i64>,
     ) {
-        let [newer, older] = &mut *lock(&self.renewals);
+        let [newer, older] = &mut *self.renewals.lock();
         for lease in leases {
             if newer.len() == LEASES_KEPT {
                 *older = std::mem::take(newer);
@@ -216,10 +217,7 @@ impl Account {
     pub fn new(name: ClientName) -> Self {
         Self {
             name,
-            requests: AtomicU64::new(0),
-            received_bytes: AtomicU64::new(0),
-            sent_bytes: AtomicU64::new(0),
-            request_micros: AtomicU64::new(0),
+            ..Self::default()
         }
     }
 
@@ -259,15 +257,6 @@ impl Traffic {
     }
 }
 
-impl AddAssign for Traffic {
-    fn add_assign(&mut self, other: Self) {
-        self.requests += other.requests;
-        self.received_bytes += other.received_bytes;
-        self.sent_bytes += other.sent_bytes;
-        self.request_micros += other.request_micros;
-    }
-}
-
 impl Sub for Traffic {
     type Output = Self;
 
@@ -279,10 +268,6 @@ impl Sub for Traffic {
             request_micros: self.request_micros - earlier.request_micros,
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of the lock panics")
 }
 
 #[cfg(test)]
@@ -352,7 +337,7 @@ mod tests {
         for address in 0..10 * ACCOUNTS_KEPT {
             accounts.open(name(&address.to_string())).count_request();
         }
-        assert!(lock(&accounts.table).rows.len() <= 2 * ACCOUNTS_KEPT + 1);
+        assert!(accounts.table.lock().rows.len() <= 2 * ACCOUNTS_KEPT + 1);
         assert_eq!(accounts.total().requests, 10 * ACCOUNTS_KEPT as u64);
         assert!(Arc::ptr_eq(&connected, &accounts.open(name("connected"))));
     }

@@ -35,7 +35,6 @@ const TURN_TIME: Duration = Duration::from_millis(20);
 /// The memory and the threads for large answers.
 #[derive(Debug)]
 pub struct AnswerBudget {
-    /// The value of `--max-response-bytes`.
     response_bytes_max: u64,
     pub(crate) clients: Arc<ClientMemory>,
     /// The pool `answers`.
@@ -63,21 +62,7 @@ impl Turn<'_> {
 pub type ReservedMemory = Held;
 
 impl AnswerBudget {
-    /// Creates the budget of a member.
-    #[must_use]
-    pub fn new(config: &NodeConfig, metrics: &Metrics) -> Self {
-        Self::within(
-            config,
-            Arc::new(ClientMemory::new(config, metrics)),
-            metrics,
-        )
-    }
-
-    pub(crate) fn within(
-        config: &NodeConfig,
-        clients: Arc<ClientMemory>,
-        metrics: &Metrics,
-    ) -> Self {
+    pub(crate) fn new(config: &NodeConfig, clients: Arc<ClientMemory>, metrics: &Metrics) -> Self {
         let threads = match clients.is_limited() {
             true => (MemoryPlan::new(config).budget_bytes.unwrap_or(0) / BUDGET_BYTES_PER_THREAD)
                 .clamp(THREADS_MIN, THREADS_MAX),
@@ -177,7 +162,9 @@ mod tests {
     use super::*;
 
     async fn refusal(config: &NodeConfig, bytes: u64) -> String {
-        let budget = AnswerBudget::new(config, &Metrics::new());
+        let metrics = Metrics::new();
+        let clients = Arc::new(ClientMemory::new(config, &metrics));
+        let budget = AnswerBudget::new(config, clients, &metrics);
         budget.reserve(10 << 20, Duration::ZERO).await.unwrap();
         let refused = budget.reserve(bytes, Duration::MAX).await.err();
         refused.expect("too large").to_string()

@@ -1,8 +1,9 @@
 //! Limits log messages that other programs can cause at any rate.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 const PERIOD: Duration = Duration::from_secs(60);
 const REASONS_PER_PERIOD_MAX: usize = 20;
@@ -24,7 +25,7 @@ impl LogLimit {
     }
 
     fn allows_at(&self, now: Instant, reason: &str) -> bool {
-        let mut period = self.0.lock().expect("no holder of the lock panics");
+        let mut period = self.0.lock();
         if period.end.is_none_or(|end| now >= end) {
             period.end = Some(now + PERIOD);
             period.logged.clear();

@@ -60,7 +60,7 @@ pub fn container_kernel_bytes() -> Option<u64> {
 /// Returns the file `cpu.stat` of this process's control group, if the group has a CPU limit.
 #[must_use]
 pub fn container_cpu_statistics() -> Option<PathBuf> {
-    container::cpu_statistics()
+    container::find_cpu_statistics(container::read_file)
 }
 
 /// The memory of all pools together, which [`ClientMemory`] shares out.

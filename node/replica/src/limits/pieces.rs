@@ -34,7 +34,6 @@ impl Pieces {
         }
     }
 
-    /// Returns the number of bytes.
     pub(crate) fn len(&self) -> u64 {
         (self.full.len() * PIECE_BYTES + self.last.len()) as u64
     }

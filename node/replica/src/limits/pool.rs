@@ -9,10 +9,10 @@ mod shares;
 mod transfer;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tracing::warn;
 
@@ -52,6 +52,8 @@ pub struct Pool {
 }
 
 /// The state of one pool, or of several that borrow from each other.
+#[derive(derive_more::Debug)]
+#[debug("Resource")]
 pub(super) struct Resource {
     state: Mutex<State>,
     checking: Once,
@@ -122,7 +124,7 @@ impl Pool {
     }
 
     pub(super) fn report_size(&self) {
-        let size = self.resource.lock().shares.lanes.size(self.usage) / self.unit;
+        let size = self.resource.state.lock().shares.lanes.size(self.usage) / self.unit;
         self.metrics.size.set(size.try_into().unwrap_or(i64::MAX));
     }
 
@@ -143,7 +145,15 @@ impl Pool {
     /// Returns the most that one amount counts for now.
     #[must_use]
     pub fn counted_max(&self) -> u64 {
-        (self.resource.lock().shares.lanes.amount_max(self.usage) / self.unit).min(self.counted_max)
+        (self
+            .resource
+            .state
+            .lock()
+            .shares
+            .lanes
+            .amount_max(self.usage)
+            / self.unit)
+            .min(self.counted_max)
     }
 
     /// Returns how many requests were refused or dropped so far.
@@ -162,7 +172,7 @@ impl Pool {
     #[must_use]
     pub fn try_take(self: &Arc<Self>, caller: Caller, amount: u64) -> Option<Held> {
         let (holder, amount) = self.claim(caller, amount);
-        let grant = self.resource.lock().shares.try_take(holder, amount)?;
+        let grant = self.resource.state.lock().shares.try_take(holder, amount)?;
         Some(self.hold(grant))
     }
 
@@ -218,6 +228,7 @@ impl Pool {
         let (holder, _) = self.claim(caller, amount);
         let grant = self
             .resource
+            .state
             .lock()
             .shares
             .lanes
@@ -230,7 +241,7 @@ impl Pool {
     }
 
     fn next_to_overflow(&self) -> Option<Arc<Transfer>> {
-        let mut state = self.resource.lock();
+        let mut state = self.resource.state.lock();
         let holder = state.shares.lanes.largest_holder_if_overdrawn(self.usage)?;
         let now = Instant::now();
         let transfers = state.transfers.range((holder, 0)..=(holder, u64::MAX));
@@ -275,6 +286,7 @@ impl Pool {
     pub(super) fn waiting_users(&self) -> Vec<User> {
         (self
             .resource
+            .state
             .lock()
             .shares
             .waiting()
@@ -335,7 +347,7 @@ impl Resource {
     }
 
     pub(super) fn held(&self) -> u64 {
-        self.lock().shares.lanes.held()
+        self.state.lock().shares.lanes.held()
     }
 
     pub(super) fn connections_beyond(
@@ -343,7 +355,8 @@ impl Resource {
         amount: u64,
         goes_first: &dyn Fn(Caller) -> bool,
     ) -> Vec<Caller> {
-        self.lock()
+        self.state
+            .lock()
             .shares
             .lanes
             .connections_beyond(amount, goes_first)
@@ -359,8 +372,14 @@ impl Resource {
     pub(super) fn reclaim(&self, now: Instant, mut amount: u64, stall_min: Duration) {
         let stalled_for = |it: &Dependent| it.transfer.stalled_for(now);
         let is_stalled = |it: &&Dependent| stalled_for(it) >= stall_min;
-        let mut stalled =
-            Vec::from_iter(self.lock().transfers.values().filter(is_stalled).cloned());
+        let mut stalled = Vec::from_iter(
+            self.state
+                .lock()
+                .transfers
+                .values()
+                .filter(is_stalled)
+                .cloned(),
+        );
         stalled.sort_by_cached_key(stalled_for);
         while let Some(longest) = stalled.pop().filter(|_| amount > 0) {
             amount = amount.saturating_sub(longest.amount);
@@ -369,7 +388,7 @@ impl Resource {
     }
 
     fn choose_stalled(&self, now: Instant, wanted: Option<(Holder, u64)>) -> Vec<Dependent> {
-        let State { shares, transfers } = &*self.lock();
+        let State { shares, transfers } = &*self.state.lock();
         let mut lacking = shares.lacking_room(wanted);
         let mut stalled: Vec<_> = (transfers.iter())
             .map(|((holder, _), it)| (it.transfer.stalled_for(now), *holder, it))
@@ -397,7 +416,7 @@ impl Resource {
 
     /// Changes the state, and then serves the waiters whose turn has come.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let result = change(&mut state);
         let served = state.shares.serve();
         drop(state);
@@ -406,18 +425,6 @@ impl Resource {
             let _ = waiter.send(pool.hold(grant));
         }
         result
-    }
-
-    /// No code panics while it holds the lock, so a poisoned lock is still consistent.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The state refers back to its pools.
-impl fmt::Debug for Resource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Resource").finish_non_exhaustive()
     }
 }
 
@@ -460,7 +467,7 @@ impl Held {
             transfer: Arc::clone(transfer),
         };
         let key = (grant.holder, grant.number);
-        pool.resource.lock().transfers.insert(key, entry);
+        pool.resource.state.lock().transfers.insert(key, entry);
         pool.resource.checking.call_once(|| {
             tokio::spawn(check_regularly(Arc::downgrade(&pool.resource)));
         });

@@ -10,6 +10,7 @@ use raftery_state::auth::Login;
 use raftery_state::command::{self, ClientRequestId, Command, Outcome};
 use tokio::sync::mpsc;
 
+use super::DriverInput;
 use crate::clock;
 use crate::error::RequestError;
 use crate::limits::caller::Caller;
@@ -138,7 +139,7 @@ impl Proposer {
         let data = command::encode_as(waiter, login, command).map_err(|_| RequestError::Stopped)?;
         command::check_size(data.len())?;
         let (client, mut answer) = Reply::channel();
-        let propose = ClientRequest::Propose(Proposal {
+        let propose = DriverInput::Propose(Proposal {
             data,
             request,
             may_forward: self.may_forward(command),
@@ -147,7 +148,10 @@ impl Proposer {
         });
         let _pending = self.metrics.count_pending();
         let stopped = |_| RequestError::Stopped;
-        self.clients.send(propose).await.map_err(stopped)?;
+        self.clients
+            .send(ClientRequest::Driver(propose))
+            .await
+            .map_err(stopped)?;
         loop {
             let left = self.deadline(began).since(clock::now());
             match tokio::time::timeout(left, &mut answer).await {
@@ -166,11 +170,7 @@ impl Proposer {
     pub(crate) async fn renew(&self, leases: Vec<i64>) -> Result<Vec<u64>, RequestError> {
         let (reply, answer) = Reply::channel();
         let first_term = self.shared.term();
-        let request = ClientRequest::Renew {
-            arrived: clock::now(),
-            leases,
-            reply,
-        };
+        let request = ClientRequest::Driver(DriverInput::Renew(clock::now(), leases, reply));
         let sent = self.clients.send(request).await;
         sent.map_err(|_| RequestError::Stopped)?;
         let answer = tokio::time::timeout(self.request_timeout, answer).await;

@@ -3,31 +3,42 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raftery_fs::RealFs;
 use raftery_raft::MemberId;
+use raftery_state::State;
 use raftery_state::auth::Auth;
-use raftery_state::{Alarms, ClusterVersion, Leases, Members};
+use raftery_state::{Alarms, ClusterVersion, Members};
 use tokio::sync::watch;
 
-use super::{NOT_POISONED, SharedStatus};
+use super::SharedStatus;
 
 /// The operator replaces two members an hour by default, and the ledger covers twelve hours.
 const FORMER_MEMBERS_MAX: usize = 128;
 
 impl SharedStatus {
-    /// Updates the values that applied entries change.
-    pub fn set_applied(&self, is_open: bool, revision: i64, logical_bytes: u64) {
-        self.logical_bytes.store(logical_bytes, Ordering::Relaxed);
-        self.revision.store(revision, Ordering::Relaxed);
-        self.is_open.store(is_open, Ordering::Relaxed);
-    }
-
-    /// Publishes users and roles. The state must be locked, so that nobody reads newer keys with older rights.
-    pub(crate) fn set_auth(&self, auth: &Arc<Auth>) {
-        if !Arc::ptr_eq(&self.auth.borrow(), auth) {
-            self.auth.send_replace(Arc::clone(auth));
-            self.is_auth_enabled
-                .store(auth.is_enabled(), Ordering::Release);
+    /// Publishes the values that applied entries change. The state must be locked, so that nobody reads newer keys
+    /// with older rights.
+    pub(crate) fn set_applied(&self, state: &State<RealFs>) {
+        let State { cluster, store, .. } = state;
+        if !Arc::ptr_eq(&self.auth.borrow(), &cluster.auth) {
+            self.auth.send_replace(Arc::clone(&cluster.auth));
+            (self.is_auth_enabled).store(cluster.auth.is_enabled(), Ordering::Release);
         }
+        self.live_bytes.store(store.live_bytes(), Ordering::Relaxed);
+        self.memory.publish(state);
+        (self.logical_bytes).store(store.logical_bytes(), Ordering::Relaxed);
+        self.revision.store(store.revision(), Ordering::Relaxed);
+        (self.is_open).store(cluster.settings.is_open, Ordering::Relaxed);
+        if self.is_importing() || cluster.is_importing() {
+            let holds = cluster.holds_clients();
+            (self.is_taken_back).store(cluster.is_move_taken_back(), Ordering::Relaxed);
+            (self.holds_clients).send_if_modified(|old| std::mem::replace(old, holds) != holds);
+            (self.is_importing).store(cluster.is_importing(), Ordering::Relaxed);
+        }
+        (self.ended_lineages.lock()).clone_from(&cluster.origin.ended_lineages);
+        (self.leases).store(cluster.leases.len() as u64, Ordering::Relaxed);
+        let deadline_ms = cluster.leases.first_deadline_ms().unwrap_or(0);
+        (self.first_lease_deadline_ms).store(deadline_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn is_auth_enabled(&self) -> bool {
@@ -54,16 +65,8 @@ impl SharedStatus {
         self.first_prefix_quota.notified().await;
     }
 
-    pub(crate) fn set_importing(&self, is_importing: bool) {
-        self.is_importing.store(is_importing, Ordering::Relaxed);
-    }
-
     pub(crate) fn is_importing(&self) -> bool {
         self.is_importing.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_taken_back(&self, is_taken_back: bool) {
-        self.is_taken_back.store(is_taken_back, Ordering::Relaxed);
     }
 
     pub(crate) fn is_taken_back(&self) -> bool {
@@ -74,29 +77,14 @@ impl SharedStatus {
         &self.holds_clients
     }
 
-    pub(crate) fn set_ended_lineages(&self, lineages: Vec<u64>) {
-        *self.ended_lineages.lock().expect(NOT_POISONED) = lineages;
-    }
-
     /// Returns the lineages that this one has replaced after a lost quorum, oldest first.
     #[must_use]
     pub fn ended_lineages(&self) -> Vec<u64> {
-        self.ended_lineages.lock().expect(NOT_POISONED).clone()
-    }
-
-    pub(crate) fn set_live_bytes(&self, bytes: u64) {
-        self.live_bytes.store(bytes, Ordering::Relaxed);
+        self.ended_lineages.lock().clone()
     }
 
     pub(crate) fn live_bytes(&self) -> u64 {
         self.live_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_leases(&self, leases: &Leases) {
-        self.leases.store(leases.len() as u64, Ordering::Relaxed);
-        let deadline_ms = leases.first_deadline_ms().unwrap_or(0);
-        self.first_lease_deadline_ms
-            .store(deadline_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn first_lease_deadline_ms(&self) -> Option<u64> {
@@ -121,7 +109,7 @@ impl SharedStatus {
     }
 
     pub(crate) fn set_members(&self, members: Members) {
-        let mut former = self.former_members.lock().expect(NOT_POISONED);
+        let mut former = self.former_members.lock();
         for (id, record) in self.members.borrow().iter() {
             if !members.contains_key(id) {
                 former.push_front((*id, record.name.clone()));
@@ -133,7 +121,7 @@ impl SharedStatus {
 
     /// Returns the IDs and names of the members that this process has seen leave, the latest first.
     pub(crate) fn former_members(&self) -> Vec<(MemberId, String)> {
-        let former = self.former_members.lock().expect(NOT_POISONED);
+        let former = self.former_members.lock();
         former.iter().cloned().collect()
     }
 
@@ -144,13 +132,13 @@ impl SharedStatus {
 
     /// Sets the active alarms.
     pub fn set_alarms(&self, alarms: Alarms) {
-        *self.alarms.lock().expect(NOT_POISONED) = alarms;
+        *self.alarms.lock() = alarms;
     }
 
     /// Returns the active alarms.
     #[must_use]
     pub fn alarms(&self) -> Alarms {
-        self.alarms.lock().expect(NOT_POISONED).clone()
+        self.alarms.lock().clone()
     }
 
     /// Returns true if the cluster is open for clients.

@@ -7,7 +7,7 @@ use raftery_driver::availability::{Availability, Shedding};
 use raftery_driver::{Clients, Divergence, Driver, Stamp};
 use raftery_raft::{Instant, LogIndex, MemberId, RoleKind, Status};
 
-use super::{NOT_POISONED, SharedStatus};
+use super::SharedStatus;
 use crate::clock;
 
 impl SharedStatus {
@@ -28,12 +28,6 @@ impl SharedStatus {
         (self.membership_index).store(status.membership.index.0, Ordering::Relaxed);
     }
 
-    /// Updates the index of the last log entry. The driver calls this before any new entry can be
-    /// acknowledged.
-    pub fn set_last_index(&self, last_index: LogIndex) {
-        self.last_index.store(last_index.0, Ordering::Release);
-    }
-
     /// Returns the index of the last log entry. Every entry that this member has acknowledged is at or
     /// before this index.
     #[must_use]
@@ -42,7 +36,7 @@ impl SharedStatus {
     }
 
     pub(crate) fn held(&self) -> Stamp {
-        *self.held.lock().expect(NOT_POISONED)
+        *self.held.lock()
     }
 
     pub(crate) fn membership_index(&self) -> LogIndex {
@@ -85,10 +79,11 @@ impl SharedStatus {
 
     /// Updates what may change in each turn. The driver task calls this before it executes the effects of the turn.
     pub(crate) fn set_driver_values(&self, driver: &Driver<impl Clients>) {
-        self.set_last_index(driver.raft().last_index());
-        *self.held.lock().expect(NOT_POISONED) = driver.held();
-        self.set_full(!driver.has_space());
-        self.set_refuses_new_data(driver.refuses_new_data());
+        // This happens before any new entry can be acknowledged.
+        (self.last_index).store(driver.raft().last_index().0, Ordering::Release);
+        *self.held.lock() = driver.held();
+        self.is_full.store(!driver.has_space(), Ordering::Relaxed);
+        (self.refuses_new_data).store(driver.refuses_new_data(), Ordering::Relaxed);
         if let Some(ms) = driver.lease_clock().estimate() {
             self.lease_clock_ms.store(ms, Ordering::Relaxed);
         }
@@ -115,21 +110,11 @@ impl SharedStatus {
         Duration::from_micros(self.pending_sync_micros.load(Ordering::Relaxed))
     }
 
-    /// Sets whether this member's disk is full.
-    pub fn set_full(&self, is_full: bool) {
-        self.is_full.store(is_full, Ordering::Relaxed);
-    }
-
     /// Returns true if this member's disk is full. Writes that add data are refused then, and the member
     /// should not lead.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
-    }
-
-    /// Sets the value of [`Self::refuses_new_data`].
-    pub fn set_refuses_new_data(&self, refuses: bool) {
-        self.refuses_new_data.store(refuses, Ordering::Relaxed);
     }
 
     /// Returns true if writes that add data are refused, because the disk of this member, of the leader

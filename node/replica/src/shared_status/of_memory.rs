@@ -1,8 +1,9 @@
 //! The memory of the stored state, and of the process. Whoever changes the state publishes it before unlocking the state.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use raftery_fs::RealFs;
 use raftery_proto::peer::FreeMemory;
 use raftery_state::auth::Auth;
@@ -62,7 +63,7 @@ impl PublishedMemory {
     }
 
     pub(crate) fn publish(&self, state: &State<RealFs>) {
-        let (mut details, auth) = (self.details(), &state.cluster.auth);
+        let (mut details, auth) = (self.details.lock(), &state.cluster.auth);
         if details.auth.as_ptr() != Arc::as_ptr(auth) {
             details.auth = Arc::downgrade(auth);
             details.auth_bytes = auth.memory_bytes();
@@ -88,7 +89,7 @@ impl PublishedMemory {
     }
 
     pub(crate) fn get(&self) -> StoredMemory {
-        self.details().stored
+        self.details.lock().stored
     }
 
     /// Returns the sum of all increases of the stored state. They take free memory at once, while only a measurement
@@ -98,17 +99,17 @@ impl PublishedMemory {
     }
 
     pub(crate) fn set_used(&self, bytes: u64) {
-        self.details().used_bytes = Some(bytes);
+        self.details.lock().used_bytes = Some(bytes);
     }
 
     /// Returns `None` if the process has no limit, or isn't measured.
     pub(crate) fn free(&self) -> Option<FreeMemory> {
-        self.details().free(container_limit_bytes()?)
+        self.details.lock().free(container_limit_bytes()?)
     }
 
     /// Begins a defragmentation if the gaps that the state has left take too much of the limit.
     pub(crate) fn defragment_if_due(&self, state: &mut State<RealFs>) {
-        let mut details = self.details();
+        let mut details = self.details.lock();
         let is_busy = details.stored.is_sweeping || details.is_defragmenting;
         if !is_busy && container_limit_bytes().is_some_and(|it| details.is_fragmented(it)) {
             (details.freed_bytes, details.is_defragmenting) = (0, true);
@@ -121,13 +122,9 @@ impl PublishedMemory {
     /// are closed.
     pub(crate) fn awaits_sweep(&self) -> bool {
         container_limit_bytes().is_some_and(|bytes| {
-            let details = self.details();
+            let details = self.details.lock();
             awaits_sweep(bytes, details.stored) || details.awaits_free_memory(bytes)
         })
-    }
-
-    fn details(&self) -> MutexGuard<'_, Details> {
-        self.details.lock().expect("no holder of the lock panics")
     }
 }
 

@@ -4,9 +4,9 @@ mod clocks;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftery_proto::peer::PeerNotice;
 use raftery_raft::MemberId;
 
@@ -42,7 +42,7 @@ impl PeerReports {
 
     /// Records a peer's answer to a ping that was sent `round_trip` ago.
     pub(crate) fn on_answer(&self, peer: MemberId, answer: &PeerNotice, round_trip: Duration) {
-        let (now_ms, mut heard) = (Self::steady_ms(), self.heard());
+        let (now_ms, mut heard) = (Self::steady_ms(), self.heard.lock());
         let expiry_ms = answer.client_certificate_expiry_unix_ms;
         heard.certificates.insert(peer, (now_ms, expiry_ms));
         if answer.wall_clock_unix_ms == 0 {
@@ -53,24 +53,24 @@ impl PeerReports {
     }
 
     pub(crate) fn stamp_now(&self, me: MemberId) -> u64 {
-        let (mut heard, wall_ms) = (self.heard(), clock::wall_clock_ms());
+        let (mut heard, wall_ms) = (self.heard.lock(), clock::wall_clock_ms());
         heard.clocks.record(me, wall_ms, Self::steady_ms());
         clocks::stamp(me, wall_ms)
     }
 
     pub(crate) fn steady_ms_of_stamp(&self, me: MemberId, stamp: u64) -> u64 {
-        let (mut heard, now_ms) = (self.heard(), Self::steady_ms());
+        let (mut heard, now_ms) = (self.heard.lock(), Self::steady_ms());
         heard.clocks.record(me, clock::wall_clock_ms(), now_ms);
         heard.clocks.steady_time(stamp, me, now_ms)
     }
 
     /// Returns the time on a peer's wall clock, if that was read lately. This member's wall clock has no part in it.
     pub(crate) fn wall_clock_ms(&self, peer: MemberId) -> Option<u64> {
-        self.heard().clocks.wall_time(peer, Self::steady_ms())
+        self.heard.lock().clocks.wall_time(peer, Self::steady_ms())
     }
 
     pub(crate) fn older_peer_heard_ms(&self) -> Option<u64> {
-        self.heard().older_peer_ms
+        self.heard.lock().older_peer_ms
     }
 
     pub(crate) fn set_own_certificate_expiry(&self, unix_ms: u64) {
@@ -87,11 +87,7 @@ impl PeerReports {
         let is_valid = |&(heard_ms, expiry_ms): &(u64, u64)| {
             now_ms < heard_ms + CERTIFICATE_KNOWN_MS && wall_ms < expiry_ms
         };
-        self.heard().certificates.values().any(is_valid)
-    }
-
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().expect("no holder of the lock panics")
+        self.heard.lock().certificates.values().any(is_valid)
     }
 }
 

@@ -1,16 +1,15 @@
 //! The damage status that the store's maintenance and the apply task publish.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raftery_raft::LogIndex;
 use raftery_state::StoreCondition;
 use raftery_store::DamageStatus;
 use tokio::sync::Notify;
 
-const NOT_POISONED: &str = "no holder of the lock panics";
 const CHANGE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -45,11 +44,11 @@ impl StoreHealth {
     }
 
     pub(crate) fn damage(&self) -> DamageStatus {
-        *self.damage.lock().expect(NOT_POISONED)
+        *self.damage.lock()
     }
 
     pub(crate) fn set_damage(&self, damage: DamageStatus) {
-        if std::mem::replace(&mut *self.damage.lock().expect(NOT_POISONED), damage) != damage {
+        if std::mem::replace(&mut *self.damage.lock(), damage) != damage {
             self.changed.notify_waiters();
         }
     }
@@ -69,14 +68,14 @@ impl StoreHealth {
 
     /// Called after each attempt to fetch the lost values, and once none is lost.
     pub(crate) fn set_unrepaired(&self, has_unrepaired: bool, lost_keys: Vec<Bytes>) {
-        *self.lost_keys.lock().expect(NOT_POISONED) = lost_keys;
+        *self.lost_keys.lock() = lost_keys;
         if self.has_unrepaired.swap(has_unrepaired, Ordering::Relaxed) != has_unrepaired {
             self.changed.notify_waiters();
         }
     }
 
     pub(crate) fn lost_keys(&self) -> Vec<Bytes> {
-        self.lost_keys.lock().expect(NOT_POISONED).clone()
+        self.lost_keys.lock().clone()
     }
 
     pub(crate) fn is_recurring(&self) -> bool {
@@ -106,11 +105,11 @@ impl StoreHealth {
 
     /// Returns true if a whole scrub has run within this time.
     pub(crate) fn is_scrubbed_within(&self, time: Duration) -> bool {
-        let began = *self.scrub_began_at.lock().expect(NOT_POISONED);
+        let began = *self.scrub_began_at.lock();
         began.is_some_and(|at| at.elapsed() <= time)
     }
 
     pub(crate) fn on_scrubbed(&self, began_at: Instant) {
-        *self.scrub_began_at.lock().expect(NOT_POISONED) = Some(began_at);
+        *self.scrub_began_at.lock() = Some(began_at);
     }
 }

@@ -40,7 +40,6 @@ type CommittedEntry = Committed<ProposalReply>;
 /// Work for the apply task, in log order.
 #[derive(Debug)]
 pub(crate) enum ApplyWork {
-    /// Committed entries.
     Entries(Vec<CommittedEntry>),
     /// Replace the state by a received snapshot.
     Install(Box<ReceivedState>),
@@ -54,7 +53,6 @@ pub(crate) struct ApplyTask {
     /// The replicated state. The store's maintenance also locks it for writing, to record what is
     /// durable.
     pub state: Arc<StateLock>,
-    /// Sends events to the driver.
     pub driver: EventSender<DriverInput>,
     /// The status that every request reads; this task updates the values that applied entries change.
     pub shared: Arc<SharedStatus>,
@@ -446,13 +444,10 @@ impl ApplyTask {
         Ok((last, lease_clock_ms))
     }
 
-    /// Publishes the changes of the state to the driver and to requests.
     fn publish_changes(&self, state: &State, reported: &mut ReportedValues) {
         let ClusterState {
             settings,
             alarms,
-            leases,
-            origin,
             quota_rules,
             ..
         } = &state.cluster;
@@ -467,28 +462,7 @@ impl ApplyTask {
             reported.quota_rules.clone_from(quota_rules);
             self.shared.set_has_prefix_quotas(!quota_rules.is_empty());
         }
-        self.shared.set_auth(&state.cluster.auth);
-        self.shared.set_live_bytes(state.store.live_bytes());
-        self.shared.memory.publish(state);
-        self.shared.set_applied(
-            settings.is_open,
-            state.store.revision(),
-            state.store.logical_bytes(),
-        );
-        if self.shared.is_importing() || state.cluster.is_importing() {
-            let holds = state.cluster.holds_clients();
-            let is_taken_back = state.cluster.is_move_taken_back();
-            self.shared.set_taken_back(is_taken_back);
-            let replace = |old: &mut bool| std::mem::replace(old, holds) != holds;
-            self.shared.holds_clients().send_if_modified(replace);
-            self.shared.set_importing(state.cluster.is_importing());
-        }
-        if origin.ended_lineages != reported.ended_lineages {
-            reported.ended_lineages.clone_from(&origin.ended_lineages);
-            self.shared
-                .set_ended_lineages(origin.ended_lineages.clone());
-        }
-        self.shared.set_leases(leases);
+        self.shared.set_applied(state);
         if settings.cluster_version > self.shared.cluster_version() {
             info!(version = %settings.cluster_version, "cluster version raised");
             self.shared.set_cluster_version(settings.cluster_version);
@@ -535,7 +509,6 @@ struct ReportedValues {
     changes: AppliedChanges,
     alarms: Alarms,
     quota_rules: QuotaRules,
-    ended_lineages: Vec<u64>,
     /// Whether the disk was full.
     is_full: bool,
 }

@@ -45,7 +45,6 @@ const INPUTS_PER_TURN: usize = 512;
 /// How often the status is published if only the progress of members has changed.
 const STATUS_PUBLISH_PERIOD: Duration = Duration::from_millis(100);
 
-/// The driver task.
 #[derive(Debug)]
 pub(crate) struct DriverTask {
     driver: Driver<Replies>,
@@ -66,19 +65,15 @@ pub(crate) struct DriverTask {
 /// Where the driver's effects go.
 #[derive(Debug)]
 pub(crate) struct Outputs {
-    /// Writes the log.
     pub wal: WalWriter,
     /// Reads old entries that are no longer in memory.
     pub old_entries: OldEntryReader,
     /// Reserves disk space for operations that free space.
     pub reserve: Reserve,
-    /// Records that this member is quarantined.
     pub quarantine: QuarantineFile,
     /// Sends messages to the other members.
     pub transport: Transport,
-    /// Sends work to the apply task.
     pub apply: mpsc::UnboundedSender<ApplyWork>,
-    /// Sends snapshots to other members.
     pub snapshots: SnapshotSender,
     pub metrics: DriverMetrics,
     /// False with `--shed-clients=off`.

@@ -22,30 +22,6 @@ use crate::clock;
 use crate::data::state_lock::{self, StateLock, read_rows};
 use crate::requests::proposer::Proposer;
 
-/// The state of the MongoDB export.
-#[derive(Clone, Debug)]
-pub struct ExportHandle {
-    status: watch::Receiver<ExportStatus>,
-}
-
-impl ExportHandle {
-    /// Returns the reason why the export fails at the moment.
-    #[must_use]
-    pub fn error(&self) -> Option<String> {
-        self.status.borrow().last_error.clone()
-    }
-
-    pub(crate) fn status(&self) -> ExportStatus {
-        self.status.borrow().clone()
-    }
-
-    /// Returns what needs attention although the export works.
-    #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        self.status.borrow().warning.clone()
-    }
-}
-
 #[derive(Debug)]
 struct AppliedLedger {
     state: Arc<StateLock>,
@@ -88,6 +64,7 @@ async fn read_ledger_rows(rows: LocatedRows<RealFs>) -> Result<Vec<LedgerRow>, R
     Ok(decoded.rows)
 }
 
+#[async_trait::async_trait]
 impl BatchSource for AppliedLedger {
     async fn next_batches(&self, max: usize) -> Result<Batches, ReadError> {
         let mut applied = self.applied.clone();
@@ -180,7 +157,7 @@ pub(crate) fn start(
     proposer: Arc<Proposer>,
     state: Arc<StateLock>,
     applied: watch::Receiver<LogIndex>,
-) -> (ExportHandle, JoinHandle<()>) {
+) -> (watch::Receiver<ExportStatus>, JoinHandle<()>) {
     let source = AppliedLedger {
         state,
         applied,
@@ -203,5 +180,5 @@ pub(crate) fn start(
         };
         tokio::join!(follow_role, export);
     });
-    (ExportHandle { status }, task)
+    (status, task)
 }

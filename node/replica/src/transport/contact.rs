@@ -35,7 +35,6 @@ pub struct ConnectionFailure {
     pub since: Instant,
 }
 
-/// The contact with one peer.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     failure: Option<ConnectionFailure>,

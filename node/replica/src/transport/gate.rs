@@ -174,7 +174,6 @@ impl PeerGate {
         })
     }
 
-    /// Checks a command that `from` has forwarded.
     pub(super) fn check_command(&self, from: MemberId, data: &[u8]) -> Result<(), ForwardError> {
         let command = command::check_forwarded(from, data)?;
         if self.is_managed && !may_forward_if_managed(&command, self.members.borrow().get(&from)) {

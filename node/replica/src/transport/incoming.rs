@@ -32,6 +32,7 @@ use crate::data::boots::{Boot, PeerBoots};
 use crate::data::identity::LocalMember;
 use crate::limits::memory::container_limit_bytes;
 use crate::metrics::verdict_metrics::VerdictMetrics;
+use crate::requests::DriverInput;
 use crate::requests::{ClientRequest, StreamId};
 use crate::shared_status::SharedStatus;
 use crate::transport::peer_versions::encode_consent;
@@ -58,7 +59,6 @@ pub struct PeerStreams {
     pub(crate) witness: Arc<Witness>,
     pub(crate) links: Arc<Links>,
     pub(crate) verdicts: VerdictMetrics,
-    /// The number of the next stream.
     pub(crate) next_stream: AtomicU64,
 }
 
@@ -314,7 +314,7 @@ pub(super) fn decode_message(message: proto::Message, from: MemberId) -> Result<
         let why = "message of one member on the stream of another";
         return Err(Status::invalid_argument(why));
     }
-    Ok(PeerEvent::Message(message, stamp.transpose()?))
+    Ok(DriverInput::of_message(message, stamp.transpose()?).into())
 }
 
 fn too_large_status(what: &str, bytes: usize, bytes_max: usize) -> Status {
@@ -384,12 +384,12 @@ impl IncomingStream {
                     if let Some(link) = &link {
                         link.received_bytes.inc_by(frame.encoded_len() as u64);
                         if frame.ping != 0 {
-                            link.contact().on_pinged(Instant::now());
+                            link.contact.lock().on_pinged(Instant::now());
                         }
                         if (frame.notes.iter())
                             .any(|it| matches!(it.kind, Some(proto::note::Kind::Stopping(_))))
                         {
-                            link.contact().on_stopping(Instant::now());
+                            link.contact.lock().on_stopping(Instant::now());
                         }
                     }
                     if let Err(error) = self.handle_frame(frame).await {
@@ -412,7 +412,7 @@ impl IncomingStream {
 
     /// Pings wait behind data, so the peer needs another sign of life.
     fn tell_data_is_arriving(&self) {
-        let _ = (self.streams.events).try_send(PeerEvent::Receiving(self.caller.id));
+        let _ = (self.streams.events).try_send(DriverInput::Receiving(self.caller.id).into());
         let _ = self.notices.try_send(Ok(proto::PeerNotice {
             is_data_arriving: true,
             ..Default::default()
@@ -468,7 +468,7 @@ impl IncomingStream {
         }
         if let Some(report) = frame.report.filter(|_| is_member) {
             let report = Box::new(codec::decode_report(report));
-            self.report(PeerEvent::Report { id, report }).await;
+            self.report(DriverInput::Report(id, report)).await;
         }
         // A member that was frozen or cut off has no leader until it has handled the heartbeat.
         let leader = self.streams.shared.leader();
@@ -487,15 +487,15 @@ impl IncomingStream {
         }
         if is_member {
             for note in frame.notes.into_iter().filter_map(decode_note) {
-                self.report(PeerEvent::Note(id, note)).await;
+                self.report(DriverInput::Note(id, note)).await;
             }
             for data in frame.late_renewals {
                 self.check_command(&data)?;
-                self.report(PeerEvent::LateRenewals(data)).await;
+                self.report(DriverInput::LateRenewals(data)).await;
             }
             for proto::Renewed { request, ttls_s } in frame.renewed {
-                let (by, ttls) = (id, ttls_s);
-                self.report(PeerEvent::Renewed { by, request, ttls }).await;
+                self.report(DriverInput::RenewedBy(id, request, ttls_s))
+                    .await;
             }
         }
         if !frame.commands.is_empty() && self.caller.is_identified() {
@@ -514,9 +514,9 @@ impl IncomingStream {
     /// Sends an event to the driver. If the driver's queue is full, only this stream waits. So a peer
     /// that sends too much slows down only itself, and no message of another peer is dropped because of
     /// it.
-    async fn report(&self, event: PeerEvent) {
+    async fn report(&self, event: impl Into<PeerEvent>) {
         // Ignore an error: the driver has ended.
-        let _ = self.streams.events.send(event).await;
+        let _ = self.streams.events.send(event.into()).await;
     }
 
     /// A command that can't be applied must never get into the log: every member would exit when applying it.

@@ -1,10 +1,11 @@
 //! Measures the connections to other members.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use raftery_raft::MemberId;
 use tokio::sync::Notify;
 
@@ -42,7 +43,7 @@ pub(super) struct Link {
     last_start: AtomicU64,
     round_trip_seconds: Histogram,
     round_trips: Mutex<VecDeque<(Instant, Duration)>>,
-    contact: Mutex<Contact>,
+    pub(super) contact: Mutex<Contact>,
 }
 
 impl Links {
@@ -95,7 +96,8 @@ impl Links {
             contact: Mutex::default(),
         };
         Arc::clone(
-            lock(&self.by_peer)
+            self.by_peer
+                .lock()
                 .entry(peer)
                 .or_insert_with(|| Arc::new(create())),
         )
@@ -103,13 +105,13 @@ impl Links {
 
     /// Returns `None` for a stranger, so that strangers can't add series.
     pub(super) fn get(&self, peer: MemberId) -> Option<Arc<Link>> {
-        lock(&self.by_peer).get(&peer).cloned()
+        self.by_peer.lock().get(&peer).cloned()
     }
 
     /// Drops the series of a member that was removed.
     pub(super) fn remove(&self, peer: MemberId) {
         let [to, from, ends] = self.labels(peer);
-        lock(&self.by_peer).remove(&peer);
+        self.by_peer.lock().remove(&peer);
         self.sent_bytes.remove(&to);
         self.received_bytes.remove(&from);
         self.failures.remove(&to);
@@ -125,17 +127,19 @@ impl Links {
         times.get(times.len() / 2).copied()
     }
 
-    /// Returns true while the connection to a member is open.
     pub(crate) fn is_connected(&self, peer: MemberId) -> bool {
         self.get(peer).is_some_and(|link| link.is_active.get() > 0)
     }
 
     pub(crate) fn failure(&self, peer: MemberId) -> Option<ConnectionFailure> {
-        self.get(peer)?.contact().failure()
+        self.get(peer)?.contact.lock().failure()
     }
 
     pub(crate) fn clock_offset_ms(&self, peer: MemberId) -> Option<i64> {
-        self.get(peer)?.contact().clock_offset_ms(Instant::now())
+        self.get(peer)?
+            .contact
+            .lock()
+            .clock_offset_ms(Instant::now())
     }
 
     /// etcd writes IDs without leading zeros.
@@ -158,24 +162,16 @@ impl Link {
         }
     }
 
-    pub(super) fn contact(&self) -> MutexGuard<'_, Contact> {
-        lock(&self.contact)
-    }
-
     pub(super) fn on_round_trip(&self, took: Duration) {
         self.round_trip_seconds.observe(took.as_secs_f64());
         self.present_round_trips().push_back((Instant::now(), took));
     }
 
     fn present_round_trips(&self) -> MutexGuard<'_, VecDeque<(Instant, Duration)>> {
-        let mut round_trips = lock(&self.round_trips);
+        let mut round_trips = self.round_trips.lock();
         round_trips.retain(|(at, _)| at.elapsed() < ROUND_TRIP_AGE_MAX);
         round_trips
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of the lock panics")
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ use crate::clock;
 use crate::data::boots::{Boot, PeerBoots};
 use crate::data::identity::LocalMember;
 use crate::limits::log_limit::LogLimit;
+use crate::requests::DriverInput;
 use crate::shared_status::SharedStatus;
 use crate::transport::peer_versions::PeerVersions;
 
@@ -46,7 +47,6 @@ const CLOCK_CHANGE_MIN_MS: u64 = 100;
 
 type Queue = mpsc::Receiver<Outgoing>;
 
-/// The task for one peer.
 #[derive(Debug)]
 pub(super) struct PeerTask {
     pub(super) me: Arc<LocalMember>,
@@ -92,8 +92,8 @@ impl PeerTask {
                         self.peer_versions.on_disconnected(self.id);
                         self.link.is_active.set(0);
                         let obstacle =
-                            (self.link.contact()).on_failed(Instant::now(), stage, &reason);
-                        let _ = self.events.try_send(PeerEvent::Obstacle(self.id, obstacle));
+                            (self.link.contact.lock()).on_failed(Instant::now(), stage, &reason);
+                        self.try_report(DriverInput::Obstacle(self.id, obstacle));
                     }
                     self.link.failures.inc();
                     if std::mem::take(&mut was_connected) {
@@ -145,8 +145,13 @@ impl PeerTask {
     }
 
     /// Sends an event to the driver. Ignores an error: the driver has ended.
-    async fn report(&self, event: PeerEvent) {
-        let _ = self.events.send(event).await;
+    async fn report(&self, event: impl Into<PeerEvent>) {
+        let _ = self.events.send(event.into()).await;
+    }
+
+    /// Drops the input if the driver's queue is full.
+    fn try_report(&self, input: DriverInput) {
+        let _ = self.events.try_send(input.into());
     }
 
     async fn stream(
@@ -162,7 +167,7 @@ impl PeerTask {
             Ok(opened) => opened,
             Err(failure) => {
                 if failure.is_refused {
-                    let _ = self.events.try_send(PeerEvent::ConnectionRefused(self.id));
+                    self.try_report(DriverInput::ConnectionRefused(self.id));
                 }
                 *failed_at = failure.stage;
                 return StreamEnd::Broken(failure.reason);
@@ -193,13 +198,9 @@ impl PeerTask {
                 });
             }
             let (handled, is_handled) = oneshot::channel();
-            self.report(PeerEvent::Connected {
-                id: self.id,
-                start: id,
-                leader_log_end: codec::decode_log_id(answer.leader_log_end).ok(),
-                handled,
-            })
-            .await;
+            let log_end = codec::decode_log_id(answer.leader_log_end).ok();
+            let connected = DriverInput::Connected(self.id, id, log_end);
+            self.report(PeerEvent::Awaited(connected, handled)).await;
             let _ = is_handled.await;
         }
         // The driver may count commands as lost that were queued before the peer named the end of its
@@ -215,7 +216,7 @@ impl PeerTask {
                     info!(peer = %self.id, url, "connected to peer");
                 }
                 self.link.is_active.set(1);
-                self.link.contact().on_connected();
+                self.link.contact.lock().on_connected();
                 stream.send_first(first);
                 self.send_queues(url, &mut stream, queue, control).await
             }
@@ -225,8 +226,8 @@ impl PeerTask {
             // The driver must handle this event before anything is sent on the next stream. Otherwise it
             // couldn't tell which commands were sent on the broken one.
             let (handled, is_handled) = oneshot::channel();
-            let id = self.id;
-            self.report(PeerEvent::StreamBroke { id, handled }).await;
+            let broke = DriverInput::Disconnected(self.id);
+            self.report(PeerEvent::Awaited(broke, handled)).await;
             let _ = is_handled.await;
         }
         end
@@ -235,7 +236,8 @@ impl PeerTask {
     /// Reports what the answer to a handshake says about committed entries.
     async fn report_evidence(&self, answer: &proto::PeerNotice) {
         if let Some(stamp) = answer.committed.and_then(codec::decode_stamp) {
-            self.report(PeerEvent::Committed(self.id, stamp)).await;
+            self.report(DriverInput::PeerCommitted(self.id, stamp))
+                .await;
         }
         let mut statements = witness::verify_all(&self.me, &answer.statements);
         statements.extend((answer.witnessed).and_then(|it| witness::verify(&self.me, it, true)));
@@ -321,22 +323,26 @@ impl PeerTask {
                     self.shared.peers.on_answer(id, &notice, took);
                     let grown_bytes = self.shared.memory.grown_bytes();
                     (self.peer_versions).on_ping_answered(id, &notice, grown_bytes);
-                    let _ = self.events.try_send(PeerEvent::PingAnswered { id, took });
+                    self.try_report(DriverInput::PingAnswered(id, took));
                     let clocks = [clock::wall_clock_ms(), notice.wall_clock_unix_ms];
-                    let offset = self.link.contact().on_clock(Instant::now(), clocks, took);
+                    let offset = self
+                        .link
+                        .contact
+                        .lock()
+                        .on_clock(Instant::now(), clocks, took);
                     let is_news = |ms: &i64| {
                         told_offset_ms.is_none_or(|told| told.abs_diff(*ms) >= CLOCK_CHANGE_MIN_MS)
                     };
                     if let Some(offset_ms) = offset.filter(is_news) {
                         told_offset_ms = Some(offset_ms);
-                        self.report(PeerEvent::Clock(id, offset_ms)).await;
+                        self.report(DriverInput::PeerClock(id, offset_ms)).await;
                     }
                     if is_full.replace(notice.is_full) != Some(notice.is_full) {
-                        let is_full = notice.is_full;
-                        self.report(PeerEvent::DiskSpace { id, is_full }).await;
+                        self.report(DriverInput::PeerSpace(id, notice.is_full))
+                            .await;
                     }
                     if is_damaged.replace(notice.is_damaged) != Some(notice.is_damaged) {
-                        self.report(PeerEvent::StoreDamage(id, notice.is_damaged))
+                        self.report(DriverInput::PeerDamage(id, notice.is_damaged))
                             .await;
                     }
                 }
@@ -347,11 +353,11 @@ impl PeerTask {
                 (self.witness).remember(id, held, self.shared.membership_index());
                 if let Some(stamp) = held.stamp.and_then(codec::decode_stamp) {
                     let stamp = (!notice.is_quarantined).then_some(stamp);
-                    let _ = self.events.try_send(PeerEvent::Holds(id, stamp));
+                    self.try_report(DriverInput::PeerHolds(id, stamp));
                 }
             }
             if notice.is_data_arriving {
-                let _ = self.events.try_send(PeerEvent::DataArriving);
+                self.try_report(DriverInput::DataArriving);
             }
             if let Err(reason) = self.on_notice(notice).await {
                 return StreamEnd::Broken(reason);
@@ -381,7 +387,7 @@ impl PeerTask {
             let _ = self.events.try_send(message);
         }
         let by = self.id;
-        let event = match peer_notice::Kind::try_from(notice.kind) {
+        let evidence = match peer_notice::Kind::try_from(notice.kind) {
             Ok(peer_notice::Kind::Removed) if notice.has_lineage_ended => {
                 self.report(PeerEvent::LineageEnded { by }).await;
                 return Err("the peer says that this member's lineage has ended".to_owned());
@@ -392,21 +398,18 @@ impl PeerTask {
             }
             Ok(peer_notice::Kind::RolledBack) if notice.acknowledged == 0 => {
                 self.check_rollback(notice.remembered.unwrap_or_default())?;
-                let evidence = DiskRollback::BootCounterWentBack;
-                PeerEvent::RollbackClaimed { by, evidence }
+                DiskRollback::BootCounterWentBack
             }
-            Ok(peer_notice::Kind::RolledBack) => {
-                let evidence = DiskRollback::LogEndsEarly {
-                    term: Term(notice.term),
-                    acknowledged: LogIndex(notice.acknowledged),
-                };
-                PeerEvent::RollbackClaimed { by, evidence }
-            }
+            Ok(peer_notice::Kind::RolledBack) => DiskRollback::LogEndsEarly {
+                term: Term(notice.term),
+                acknowledged: LogIndex(notice.acknowledged),
+            },
             Ok(peer_notice::Kind::Accepted | peer_notice::Kind::Unspecified) | Err(_) => {
                 return Ok(());
             }
         };
-        self.report(event).await;
+        self.report(DriverInput::RollbackClaimed(by, evidence))
+            .await;
         Ok(())
     }
 

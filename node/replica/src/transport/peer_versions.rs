@@ -1,9 +1,9 @@
 //! The cluster versions that each connected peer supports and consents to, and its memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raftery_proto::peer as proto;
 use raftery_raft::MemberId;
 use raftery_state::{ClusterVersion, VersionConsent};
@@ -25,10 +25,6 @@ struct Statement {
 }
 
 impl PeerVersions {
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<MemberId, Statement>> {
-        self.0.lock().expect("no holder of the lock panics")
-    }
-
     /// Records the values from a peer's answer to the handshake.
     pub(crate) fn on_connected(&self, peer: MemberId, answer: &proto::PeerNotice) {
         let highest = ClusterVersion(answer.cluster_version_max);
@@ -47,12 +43,12 @@ impl PeerVersions {
             free_memory: None,
             received: Instant::now(),
         };
-        self.peers().insert(peer, statement);
+        self.0.lock().insert(peer, statement);
     }
 
     /// Records the memory from a peer's answer to a ping. The stored state has `grown` by so many bytes so far.
     pub(crate) fn on_ping_answered(&self, peer: MemberId, answer: &proto::PeerNotice, grown: u64) {
-        if let Some(statement) = self.peers().get_mut(&peer) {
+        if let Some(statement) = self.0.lock().get_mut(&peer) {
             statement.free_memory = answer.free_memory.map(|it| (it, Instant::now(), grown));
             match answer.memory_limit_bytes {
                 0 => {}
@@ -64,7 +60,7 @@ impl PeerVersions {
 
     /// Forgets a peer whose connection broke: it may come back with another build.
     pub(crate) fn on_disconnected(&self, peer: MemberId) {
-        self.peers().remove(&peer);
+        self.0.lock().remove(&peer);
     }
 
     /// Returns true if the peer answers at its recorded URL.
@@ -75,23 +71,23 @@ impl PeerVersions {
     /// Returns the highest version that a connected peer supports.
     #[must_use]
     pub(crate) fn get(&self, peer: MemberId) -> Option<ClusterVersion> {
-        Some(self.peers().get(&peer)?.consent.highest)
+        Some(self.0.lock().get(&peer)?.consent.highest)
     }
 
     /// Returns the present consent of a connected peer, which has been running since its handshake.
     pub(crate) fn consent(&self, peer: MemberId) -> Option<VersionConsent> {
-        let statement = *self.peers().get(&peer)?;
+        let statement = *self.0.lock().get(&peer)?;
         Some(statement.consent.after(statement.received.elapsed()))
     }
 
     /// Returns the memory limit of a connected peer; 0 if it has none, or is too old to report it.
     pub(crate) fn memory_limit_bytes(&self, peer: MemberId) -> Option<u64> {
-        Some(self.peers().get(&peer)?.memory_limit_bytes)
+        Some(self.0.lock().get(&peer)?.memory_limit_bytes)
     }
 
     /// Returns the free memory of a peer, less what the stored state has `grown` since its report.
     pub(crate) fn free_memory(&self, peer: MemberId, grown: u64) -> Option<proto::FreeMemory> {
-        let (mut free, received, grown_before) = self.peers().get(&peer)?.free_memory?;
+        let (mut free, received, grown_before) = self.0.lock().get(&peer)?.free_memory?;
         free.bytes = (free.bytes).saturating_sub(grown.saturating_sub(grown_before));
         (received.elapsed() <= FREE_MEMORY_AGE_MAX).then_some(free)
     }

@@ -11,10 +11,11 @@
 //!                         <─────────────── complete ──> driver ──> Raft decides
 //! ```
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
 use raftery_fs::RealFs;
 use raftery_proto::peer as proto;
 use raftery_raft::{
@@ -64,15 +65,9 @@ pub enum SnapshotEvent {
 }
 
 /// An incomplete snapshot and its ID, from which a transfer can resume. `None` if there is none.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("PartialSnapshot")]
 struct PartialSnapshot(Option<(u64, SnapshotReceiver<RealFs>)>);
-
-impl std::fmt::Debug for PartialSnapshot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let received = self.0.as_ref().map(|(_, receiver)| receiver.received());
-        f.debug_tuple("PartialSnapshot").field(&received).finish()
-    }
-}
 
 /// Ensures that only one stream at a time receives a snapshot, until the state machine has installed it:
 /// all snapshots use the same directory.
@@ -101,7 +96,7 @@ impl SnapshotReceiveLock {
     async fn acquire(&self) -> Result<ReceivePermit, Status> {
         let replaced = CancellationToken::new();
         {
-            let mut newest = self.newest.lock().expect("no holder of the lock panics");
+            let mut newest = self.newest.lock();
             std::mem::replace(&mut *newest, replaced.clone()).cancel();
         }
         let partial = Arc::clone(&self.partial).lock_owned();
@@ -114,16 +109,12 @@ impl SnapshotReceiveLock {
 
 /// A received snapshot. No other snapshot can be received until this value is dropped: once the snapshot
 /// is installed, or when Raft does not need it.
+#[derive(derive_more::Debug)]
+#[debug("snapshot up to {}", state.at())]
 pub struct ReceivedState {
     /// The received files, and perhaps their index.
     pub state: ReceivedSnapshot<RealFs>,
     _permit: OwnedMutexGuard<PartialSnapshot>,
-}
-
-impl std::fmt::Debug for ReceivedState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "snapshot up to {}", self.state.at())
-    }
 }
 
 pub(crate) fn refused_snapshots(metrics: &Metrics) -> Counter {
@@ -211,7 +202,6 @@ struct IncomingSnapshot {
     chunk_timeout: Duration,
 }
 
-/// The frames of a snapshot stream.
 trait SnapshotFrames: Stream<Item = Result<proto::SnapshotFrame, Status>> + Send + Unpin {}
 
 impl<S: Stream<Item = Result<proto::SnapshotFrame, Status>> + Send + Unpin> SnapshotFrames for S {}

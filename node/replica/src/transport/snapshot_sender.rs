@@ -38,7 +38,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct SnapshotSender {
     /// The identity of this member.
     pub me: Arc<LocalMember>,
-    /// The replicated state.
     pub(crate) state: Arc<StateLock>,
     /// Receives the result of each transfer.
     pub events: EventSender<SnapshotEvent>,

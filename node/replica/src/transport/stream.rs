@@ -31,7 +31,6 @@ const FRAMES_IN_FLIGHT: usize = 4;
 /// The most pings whose answers are awaited.
 const PINGS_MAX: usize = 64;
 
-/// The reason why a stream ended.
 pub(super) enum StreamEnd {
     /// The queue was closed, so the task must end.
     QueueClosed,

@@ -9,8 +9,8 @@
 //! of its first callers before it takes any entry, so it can prove the restore of a member that it has never met.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use raftery_driver::{OwnStatement, Stamp};
 use raftery_proto::peer::{self as proto, Held};
 use raftery_raft::{LogIndex, MemberId};
@@ -21,7 +21,6 @@ use crate::data::identity::LocalMember;
 use crate::data::volume_record::VolumeRecord;
 use crate::shared_status::SharedStatus;
 
-const NOT_POISONED: &str = "no holder of the lock panics";
 /// The most stored statements. Those of removed members stay, because their volumes can be restored too.
 const STORED_MAX: usize = 32;
 /// The statement in memory, and the stored one.
@@ -53,7 +52,7 @@ impl Witness {
 
     /// `membership` is the index of this member's committed membership.
     pub(super) fn remember(&self, peer: MemberId, held: Held, membership: LogIndex) {
-        let mut peers = self.latest.lock().expect(NOT_POISONED);
+        let mut peers = self.latest.lock();
         let known = peers.entry(peer).or_insert(held);
         if held.index >= known.index {
             *known = held;
@@ -109,7 +108,7 @@ impl Witness {
 
     /// Returns the highest statement that this process has received.
     pub(super) fn latest(&self, peer: MemberId) -> Option<Held> {
-        self.latest.lock().expect(NOT_POISONED).get(&peer).copied()
+        self.latest.lock().get(&peer).copied()
     }
 
     /// Returns that one and the stored one. A quarantined member has none, because they are from an abandoned history.
@@ -122,11 +121,11 @@ impl Witness {
     }
 
     pub(crate) fn add_url(&self, id: MemberId, url: String) {
-        self.urls.lock().expect(NOT_POISONED).insert(id, url);
+        self.urls.lock().insert(id, url);
     }
 
     pub(crate) fn url(&self, id: MemberId) -> Option<String> {
-        self.urls.lock().expect(NOT_POISONED).get(&id).cloned()
+        self.urls.lock().get(&id).cloned()
     }
 }
 

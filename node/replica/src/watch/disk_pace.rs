@@ -4,8 +4,10 @@
 //! and then each needs the disk. So reads begin on this thread, and leave it at the first value that isn't in memory.
 //! Some file systems can't tell that, so they also leave it when they take long.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::request_threads;
 
@@ -57,7 +59,7 @@ impl DiskPace {
     ) -> Result<Vec<T>, E> {
         let mut values = Vec::with_capacity(items.len());
         let began = Instant::now();
-        if self.slow_until().is_some_and(|until| began < until) {
+        if self.slow_until.lock().is_some_and(|until| began < until) {
             return Ok(values);
         }
         for item in items.iter().take_while(|item| is_in_memory(item)) {
@@ -73,14 +75,8 @@ impl DiskPace {
     fn observe(&self, began: Instant, reads: usize) {
         let took = began.elapsed();
         if took > QUICK_TIME_MAX && took > SLOW_READ_MIN.mul_f64(reads as f64) {
-            *self.slow_until() = Some(Instant::now() + CAUTION_TIME);
+            *self.slow_until.lock() = Some(Instant::now() + CAUTION_TIME);
         }
-    }
-
-    fn slow_until(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        self.slow_until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -31,7 +31,6 @@ const WHOLE_BYTES_MAX: u64 = 16 << 20;
 /// How many parts are read at the same time on threads of their own.
 const THREADS_MAX: u64 = 8;
 
-/// Reads the history of the store.
 #[derive(Debug)]
 pub(super) struct HistoryReader {
     state: Arc<StateLock>,
@@ -43,7 +42,6 @@ pub(super) struct HistoryReader {
     pub(super) memory: Arc<Pool>,
 }
 
-/// A part of the history that was read.
 #[derive(Debug)]
 pub(super) struct ReadPart {
     pub(super) part: HistoryPart,

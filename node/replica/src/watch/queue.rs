@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use futures::Stream;
-use raftery_watch::{StreamId, WatchContent, WatchRequest, WatchResponse};
+use raftery_watch::{StreamId, WatchContent, WatchResponse};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::metrics::{EventMetrics, PendingEvents};
@@ -212,40 +212,7 @@ pub struct WatchRequests {
 }
 
 impl WatchRequests {
-    /// Creates a watcher. The response contains its ID, or the reason why it wasn't created.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
-    pub async fn create(&self, request: WatchRequest) -> Result<(), RequestError> {
-        self.send(StreamRequest::Create(request)).await
-    }
-
-    /// Refuses a watcher after all earlier requests are answered.
-    pub(crate) async fn refuse(
-        &self,
-        error: raftery_watch::WatchError,
-    ) -> Result<(), RequestError> {
-        self.send(StreamRequest::Refuse(error)).await
-    }
-
-    /// Cancels a watcher. There is no response if it doesn't exist.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
-    pub async fn cancel(&self, watch_id: i64) -> Result<(), RequestError> {
-        self.send(StreamRequest::Cancel(watch_id)).await
-    }
-
-    /// Asks for the revision up to which all watchers of the stream have got their events. There is no
-    /// response if one of them lags or begins later.
-    ///
-    /// # Errors
-    /// [`RequestError::Stopped`].
-    pub async fn request_progress(&self) -> Result<(), RequestError> {
-        self.send(StreamRequest::Progress).await
-    }
-
-    async fn send(&self, request: StreamRequest) -> Result<(), RequestError> {
+    pub(crate) async fn send(&self, request: StreamRequest) -> Result<(), RequestError> {
         let stopped = |_| RequestError::Stopped;
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(stopped)?;

@@ -10,6 +10,7 @@ use raftery_watch::{EventList, NO_WATCH_ID, WatchContent, WatchOptions};
 
 use super::*;
 use crate::data::state_lock::State;
+use crate::limits::memory::ClientMemory;
 use crate::limits::pool::{InTransit, STALL_MAX};
 
 /// Longer than any response takes.
@@ -41,13 +42,17 @@ impl Member {
         let state = State::open(RealFs, dir.path(), options, ClusterVersion::HIGHEST, 0).unwrap();
         let state = Arc::new(StateLock::new(state));
         let shared = Arc::new(SharedStatus::default());
-        shared.set_applied(true, 1, 0);
+        shared.set_applied(&state.read());
         let (applied, applied_in) = watch::channel(LogIndex(0));
         let (opener, task) = WatchTask::new(
             Arc::clone(&state),
             Arc::clone(&shared),
             &Metrics::new(),
-            Arc::new(AnswerBudget::new(config, &Metrics::new())),
+            Arc::new(AnswerBudget::new(
+                config,
+                Arc::new(ClientMemory::new(config, &Metrics::new())),
+                &Metrics::new(),
+            )),
             applied_in,
             Duration::from_millis(100),
         );
@@ -69,7 +74,7 @@ impl Member {
         state.store.apply(at, op).unwrap().unwrap();
         state.store.flush().unwrap();
         let revision = state.store.revision();
-        self.shared.set_applied(true, revision, 0);
+        self.shared.set_applied(&state);
         drop(state);
         self.applied.send_replace(LogIndex(index));
         revision
@@ -90,7 +95,7 @@ impl Member {
             options,
             ..WatchRequest::new(all, start_revision)
         };
-        requests.create(request).await.unwrap();
+        requests.send(StreamRequest::Create(request)).await.unwrap();
         let mut client = Client {
             requests,
             responses,
@@ -310,7 +315,11 @@ async fn watchers_of_many_overlapping_ranges_get_every_event_once() {
     for number in 1..WATCHERS {
         let range = KeyRange::from_etcd("a".into(), format!("z{number}").into());
         let request = WatchRequest::new(range, 0);
-        client.requests.create(request).await.unwrap();
+        client
+            .requests
+            .send(StreamRequest::Create(request))
+            .await
+            .unwrap();
         client.next().await;
     }
     let last = put_and_delete(&member, KEYS);
@@ -339,7 +348,7 @@ async fn progress_covers_everything_that_was_applied_before() {
     assert!(matches!(notified.content, WatchContent::Progress));
     assert_eq!((notified.watch_id, notified.revision), (0, 1));
     let last = member.put("a");
-    client.requests.request_progress().await.unwrap();
+    client.requests.send(StreamRequest::Progress).await.unwrap();
     client.read_puts(last, last).await;
     let mut answer = client.next().await;
     while answer.watch_id != NO_WATCH_ID {

@@ -8,10 +8,11 @@
 //! - somebody else has written the key since, such as a call on another member.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raftery_proto::etcdserverpb as pb;
 use raftery_replica::caller::Caller;
 use raftery_replica::client::Client;
@@ -77,7 +78,7 @@ impl Claims {
     }
 
     pub(super) fn begin_call(&self, key: &Bytes) -> Call {
-        let mut claims = self.lock();
+        let mut claims = self.by_key.lock();
         let claim = claims.entry(key.clone()).or_default();
         claim.calls += 1;
         Call {
@@ -90,16 +91,12 @@ impl Claims {
     /// Returns true if no call is under way and all keys of failed calls are dealt with.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Bytes, Claim>> {
-        self.by_key.lock().expect("no holder of the lock panics")
+        self.by_key.lock().is_empty()
     }
 
     /// Changes the claim of a key, and forgets it if nothing needs it any more.
     fn change<T>(&self, key: &Bytes, change: impl FnOnce(&mut Claim) -> T) -> T {
-        let mut claims = self.lock();
+        let mut claims = self.by_key.lock();
         let claim = claims.entry(key.clone()).or_default();
         let result = change(claim);
         if claim.calls + claim.cleanups == 0 {

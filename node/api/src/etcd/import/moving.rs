@@ -26,7 +26,7 @@ pub(super) async fn step(
     let step = match step {
         None => return Ok(describe(handle, &handle.imports().move_state().await?)),
         Some(Step::HashRevision(revision)) => {
-            let hash = handle.imports().hash_imported(revision).await?;
+            let hash = handle.hash_latest_keys(revision).await?;
             return Ok(pb::MoveState {
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,

@@ -66,7 +66,7 @@ pub(super) async fn describe(
     let alarms = overview.alarms.affecting(raft.id);
     let (recent, recent_failures) = recorder.recent();
     let certificates = certificates(tls);
-    let volume = handle.volume_status();
+    let (volume, export) = (handle.volume_status(), handle.view().export_status());
     Ok(pb::MemberResponse {
         cluster_id: handle.header().cluster_id,
         lineage: handle.lineage(),
@@ -94,8 +94,8 @@ pub(super) async fn describe(
         export: ledger.mongodb.then(|| pb::Export {
             pending: ledger.pending,
             lost: ledger.lost,
-            error: ledger.error.clone().unwrap_or_default(),
-            warning: ledger.warning.clone().unwrap_or_default(),
+            error: export.last_error.unwrap_or_default(),
+            warning: export.warning.unwrap_or_default(),
         }),
         members: members.collect(),
         membership: membership(handle).await,

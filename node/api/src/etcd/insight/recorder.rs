@@ -3,9 +3,10 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use raftery_proto::insight as pb;
 use raftery_replica::availability::Shedding;
 use raftery_replica::handle::Handle;
@@ -78,15 +79,15 @@ impl Recorder {
     }
 
     pub(super) fn served(&self, after_unix_ms: u64) -> pb::ServedResponse {
-        let history = &mut self.record().history;
+        let history = &mut self.record.lock().history;
         history.set_alarms(alarms(&self.handle), unix_ms(SystemTime::now()));
         history.after(self.handle.header().member_id, after_unix_ms)
     }
 
     /// Returns one sample that ends now, and its failures with the most frequent first.
     pub(super) fn recent(&self) -> (pb::Sample, Vec<pb::Failures>) {
-        let record = &mut *self.record();
-        let (mut failures, now) = (self.journal.failures().clone(), self.counters.read());
+        let record = &mut *self.record.lock();
+        let (mut failures, now) = (self.journal.failures.lock().clone(), self.counters.read());
         record.forget_old_periods(now.at);
         let earlier = record.recent.iter().flat_map(|(_, tally)| &tally.0);
         earlier.for_each(|it| failures.add(it.clone()));
@@ -97,12 +98,12 @@ impl Recorder {
     }
 
     pub(super) fn former_members(&self) -> Vec<pb::FormerMember> {
-        self.record().history.former_members.clone().into()
+        self.record.lock().history.former_members.clone().into()
     }
 
     fn end_period(&self) {
-        let record = &mut *self.record();
-        let failures = std::mem::take(&mut *self.journal.failures());
+        let record = &mut *self.record.lock();
+        let failures = std::mem::take(&mut *self.journal.failures.lock());
         let now = self.counters.read();
         let sample = self.counters.sample(&record.last, &now, failures.total());
         if let Ok(overview) = self.handle.view().local_overview() {
@@ -115,10 +116,6 @@ impl Recorder {
         let start = std::mem::replace(&mut record.last, now);
         record.recent.push_back((start, failures));
         record.forget_old_periods(record.last.at);
-    }
-
-    fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().expect("no holder of the lock panics")
     }
 }
 

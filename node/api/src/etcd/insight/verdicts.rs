@@ -4,9 +4,10 @@
 //! arrives, less the length of the windows that have arrived with it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use raftery_behaviour::{Reason, Verdict};
 use raftery_ledger::LedgerRow;
 use raftery_proto::insight as pb;
@@ -63,19 +64,15 @@ impl RecentVerdicts {
     }
 
     pub(super) fn summary(&self) -> Vec<pb::RecentVerdicts> {
-        self.record().summary(Instant::now())
+        self.record.lock().summary(Instant::now())
     }
 
     async fn read(&self) {
-        let after = self.record().last_index;
+        let after = self.record.lock().last_index;
         // A damaged ledger is reported to those who ask for its rows.
         if let Ok(rows) = self.handle.view().newest_ledger_rows(after, ROWS_MAX).await {
-            (self.record()).add(&rows, Instant::now(), unix_ms(SystemTime::now()));
+            (self.record.lock()).add(&rows, Instant::now(), unix_ms(SystemTime::now()));
         }
-    }
-
-    fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().expect("no holder of the lock panics")
     }
 }
 

@@ -8,7 +8,6 @@ use crate::server::request_body::REQUEST_HEAD_BYTES_MAX;
 const PRIORITY_BYTES: usize = 5;
 /// Size limit for a block, encoded and decoded. It leaves room for those that the library refuses with status 431.
 pub(super) const BLOCK_BYTES_MAX: usize = 2 * REQUEST_HEAD_BYTES_MAX as usize;
-/// Limit on the frames of a block.
 const BLOCK_FRAMES_MAX: usize = 8;
 
 /// The beginning of what a client has sent.

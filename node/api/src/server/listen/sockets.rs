@@ -13,7 +13,6 @@ use tracing::{info, warn};
 
 use crate::server::listener::BACKLOG;
 
-/// Returns the listening sockets of a URL.
 pub(super) fn bind(url: &ListenUrl) -> io::Result<Vec<TcpListener>> {
     bind_with(url, bind_one)
 }

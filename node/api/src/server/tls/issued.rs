@@ -1,8 +1,8 @@
 //! A certificate that the operator signs for a key that never leaves the node.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use raftery_tls::{Error, Identity, Issued, SigningRequest, Tls};
 use tracing::{info, warn};
 
@@ -45,7 +45,7 @@ impl IssuedCertificate {
 
     /// Returns the pending signing request, or one for a new key.
     pub(crate) fn request(&self) -> Result<String, Error> {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         let request = pending.take().map_or_else(SigningRequest::generate, Ok)?;
         Ok(pending.insert(request).request.clone())
     }
@@ -53,7 +53,7 @@ impl IssuedCertificate {
     /// Uses a certificate for the pending request, even if it can't be stored: a member with a full disk
     /// must stay reachable, so that clients can delete data.
     pub(crate) fn install(&self, certificate: String) -> Result<(), InstallError> {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         let key = pending.as_ref().ok_or(InstallError::NoRequest)?.key.clone();
         let issued = Issued { certificate, key };
         self.tls.set_identity(Identity::from(&issued))?;
@@ -63,7 +63,7 @@ impl IssuedCertificate {
             info!(port = self.port, %certificate, "installed a new certificate");
         }
 
-        let mut unsaved = lock(&self.unsaved);
+        let mut unsaved = self.unsaved.lock();
         *unsaved = None;
         if let Err(error) = private_file::replace(&self.path, &issued.combined()) {
             warn!(path = %self.path.display(), %error, "cannot store the new certificate; using it and retrying");
@@ -74,12 +74,8 @@ impl IssuedCertificate {
 
     /// Stores the certificate if that has failed before. Doesn't wait for a write in progress.
     pub(super) fn retry_saving(&self) {
-        if let Ok(mut unsaved) = self.unsaved.try_lock() {
+        if let Some(mut unsaved) = self.unsaved.try_lock() {
             unsaved.take_if(|issued| private_file::replace(&self.path, &issued.combined()).is_ok());
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,9 @@
 //! The TLS of one port.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use raftery_config::{CertificateFiles, CertificateSource, NodeConfig, PortTlsConfig};
 use raftery_replica::metrics::{FloatGauge, Gauge, Metrics};
 use raftery_replica::transport::names_url;
@@ -104,8 +104,7 @@ impl PortTls {
     fn warn_of_expiry(&self) {
         let incoming = self.tls.status().certificate.into_iter();
         let in_use = Vec::from_iter(incoming.chain(self.tls.outgoing_certificate()));
-        let warnings = self.expiry_warnings.lock();
-        (warnings.expect("no holder of the lock panics")).log(self.name, &in_use);
+        self.expiry_warnings.lock().log(self.name, &in_use);
     }
 
     fn warn_if_unidentifiable(&self) {

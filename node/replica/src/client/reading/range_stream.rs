@@ -1,8 +1,9 @@
 //! Reads a range as a stream of chunks. A chunk is read while the client takes the previous one, so a stream
 //! needs little memory however large the range is.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raftery_state::auth::Need;
 use raftery_store::{ChunkedRange, KeyRange, RangeChunk, RangeOp};
 use tokio_util::task::AbortOnDropHandle;
@@ -155,7 +156,7 @@ async fn read_chunk(
     position: Arc<Mutex<ChunkedRange>>,
 ) -> Result<RangeChunk, RequestError> {
     let chunk = run_blocking(running, move |running, reservation| {
-        let mut position = position.lock().expect("no holder of the lock panics");
+        let mut position = position.lock();
         let mut read = position.clone();
         // The stream's memory covers the chunk.
         let chunk = run_in_steps(reservation, |reservation| {

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raftery_fs::{Fs, FsFile, RealFile, RealFs, UNKNOWN_FREE_BYTES};
 
 /// Has the paths that were opened or changed; all others are those of the disk. Clones share them. It locks no file,
@@ -35,11 +36,11 @@ struct Contents {
 
 impl Overlay {
     fn get(&self, path: &Path) -> Option<Node> {
-        lock(&self.0).get(path).cloned()
+        self.0.lock().get(path).cloned()
     }
 
     fn set(&self, path: &Path, node: Node) {
-        lock(&self.0).insert(path.to_owned(), node);
+        self.0.lock().insert(path.to_owned(), node);
     }
 }
 
@@ -84,7 +85,7 @@ impl Fs for Overlay {
             Some(Node::Directory) if !dir.exists() => Vec::new(),
             Some(Node::Directory | Node::File(_)) | None => RealFs.list(dir)?,
         });
-        let nodes = lock(&self.0);
+        let nodes = self.0.lock();
         for (path, node) in nodes.iter().filter(|(it, _)| it.parent() == Some(dir)) {
             let name = path.file_name().unwrap_or_default();
             match node {
@@ -139,11 +140,11 @@ impl Fs for Overlay {
 
 impl FsFile for OverlayFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).bytes)
+        Ok(self.0.lock().bytes)
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-        let contents = lock(&self.0);
+        let contents = self.0.lock();
         let end = offset + buf.len() as u64;
         if end > contents.bytes {
             return Err(ErrorKind::UnexpectedEof.into());
@@ -164,14 +165,14 @@ impl FsFile for OverlayFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut contents = lock(&self.0);
+        let mut contents = self.0.lock();
         contents.bytes = contents.bytes.max(offset + bytes.len() as u64);
         contents.writes.push((offset, bytes.to_vec()));
         Ok(())
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        let mut contents = lock(&self.0);
+        let mut contents = self.0.lock();
         contents.bytes = contents.bytes.max(len);
         Ok(())
     }
@@ -181,11 +182,7 @@ impl FsFile for OverlayFile {
     }
 
     fn sync_and_drop_cache(&self) -> io::Result<()> {
-        let contents = lock(&self.0);
+        let contents = self.0.lock();
         (contents.original.as_ref()).map_or(Ok(()), |(file, _)| file.sync_and_drop_cache())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -91,7 +91,6 @@ impl Budget {
         self.critical_for = is_critical.then_some(time);
     }
 
-    /// Returns what clients may have now.
     pub(in crate::limits) fn for_clients(&self) -> u64 {
         self.beside(self.other)
     }

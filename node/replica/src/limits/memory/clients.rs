@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raftery_config::NodeConfig;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -40,7 +41,7 @@ pub(super) struct Limited {
     budget: Mutex<(Budget, Instant)>,
     resource: Arc<Resource>,
     pub(super) guests: Guests,
-    connections: Mutex<HashMap<Caller, Arc<Signals>>>,
+    pub(super) connections: Mutex<HashMap<Caller, Arc<Signals>>>,
     logged: LogLimit,
 }
 
@@ -50,16 +51,12 @@ pub(super) struct Signals {
     /// The connection must close at once.
     pub(super) evicted: CancellationToken,
     /// Since when its client has taken nothing of what it is sent.
-    blocked_since: Mutex<Option<Instant>>,
+    pub(super) blocked_since: Mutex<Option<Instant>>,
 }
 
 impl Signals {
-    pub(super) fn blocked_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        lock(&self.blocked_since)
-    }
-
     fn blocked_for(&self, now: Instant) -> Duration {
-        (self.blocked_since()).map_or(Duration::ZERO, |since| now.duration_since(since))
+        (self.blocked_since.lock()).map_or(Duration::ZERO, |since| now.duration_since(since))
     }
 }
 
@@ -133,7 +130,7 @@ impl ClientMemory {
     /// Resizes the pools to a new limit of the container.
     pub(crate) fn set_limit(&self, limit: Option<u64>) {
         if let Some(limited) = &self.limited {
-            let (budget, _) = &mut *lock(&limited.budget);
+            let (budget, _) = &mut *limited.budget.lock();
             budget.set_limit(limit);
             limited.resource.resize(budget.sizes());
         }
@@ -146,7 +143,7 @@ impl ClientMemory {
             return;
         };
         let clients = limited.resource.held();
-        let (budget, measured_at) = &mut *lock(&limited.budget);
+        let (budget, measured_at) = &mut *limited.budget.lock();
         let elapsed = now.duration_since(std::mem::replace(measured_at, now));
         budget.observe(
             Usage {
@@ -160,7 +157,7 @@ impl ClientMemory {
         self.used.set(clients.cast_signed());
         self.size.set(budget.for_clients().cast_signed());
         self.pools.iter().for_each(|pool| pool.report_size());
-        let signals = |connection: Caller| limited.connections().get(&connection).cloned();
+        let signals = |connection: Caller| limited.connections.lock().get(&connection).cloned();
         let goes_first = |connection| {
             signals(connection)
                 .is_some_and(|it| it.blocked_for(now) >= STALL_MIN || it.evicted.is_cancelled())
@@ -199,18 +196,15 @@ impl Limited {
     /// Returns up to `count` connections that have been blocked longest, but at least for `stall_min`.
     fn stalled(&self, now: Instant, count: u64, stall_min: Duration) -> Vec<Arc<Signals>> {
         let is_stalled = |it: &&Arc<Signals>| it.blocked_for(now) >= stall_min;
-        let mut stalled = Vec::from_iter(self.connections().values().filter(is_stalled).cloned());
+        let mut stalled =
+            Vec::from_iter(self.connections.lock().values().filter(is_stalled).cloned());
         stalled.sort_by_cached_key(|it| Reverse(it.blocked_for(now)));
         stalled.truncate(count as usize);
         stalled
     }
 
     pub(super) fn budget_bytes(&self) -> u64 {
-        lock(&self.budget).0.for_clients()
-    }
-
-    pub(super) fn connections(&self) -> MutexGuard<'_, HashMap<Caller, Arc<Signals>>> {
-        lock(&self.connections)
+        self.budget.lock().0.for_clients()
     }
 }
 
@@ -232,8 +226,4 @@ fn fixed_pool(usage: MemoryUse, config: &NodeConfig, metrics: &Metrics) -> Pool 
         MemoryUse::UnreadAnswers => Pool::in_turns(name, 512 * MIB, metrics),
         MemoryUse::LedgerPages => Pool::in_turns(name, 64 * MIB, metrics),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

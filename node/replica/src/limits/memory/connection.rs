@@ -35,7 +35,7 @@ impl ConnectionMemory {
     #[must_use]
     pub fn new(clients: &Arc<ClientMemory>, caller: Caller) -> Option<Self> {
         let signals = Arc::<Signals>::default();
-        (clients.limited.as_ref()?.connections())
+        (clients.limited.as_ref()?.connections.lock())
             .insert(caller.of(User::NONE), Arc::clone(&signals));
         Some(Self {
             clients: Arc::clone(clients),
@@ -121,7 +121,7 @@ impl ConnectionMemory {
 
     /// Notes that the connection begins or ceases to wait for its client to read. Stalled ones are evicted first.
     pub fn set_blocked(&self, is_blocked: bool) {
-        *self.signals.blocked_since() = is_blocked.then(Instant::now);
+        *self.signals.blocked_since.lock() = is_blocked.then(Instant::now);
     }
 
     /// Returns the signal that the connection must close at once, since its memory is needed.
@@ -154,7 +154,10 @@ impl Drop for SocketLoan {
 impl Drop for ConnectionMemory {
     fn drop(&mut self) {
         if let Some(limited) = &self.clients.limited {
-            limited.connections().remove(&self.caller.of(User::NONE));
+            limited
+                .connections
+                .lock()
+                .remove(&self.caller.of(User::NONE));
         }
     }
 }

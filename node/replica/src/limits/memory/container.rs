@@ -54,12 +54,7 @@ impl MemoryFiles {
     }
 }
 
-/// Returns the file `cpu.stat` of the nearest group that limits the CPU time of the process.
-pub(super) fn cpu_statistics() -> Option<PathBuf> {
-    find_cpu_statistics(read_file)
-}
-
-fn read_file(path: &Path) -> Option<String> {
+pub(super) fn read_file(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
@@ -69,7 +64,8 @@ fn parse_kernel_bytes(statistics: &str) -> Option<u64> {
     charged.map(|(_, bytes)| bytes.parse::<u64>().ok()).sum()
 }
 
-fn find_cpu_statistics(read: impl Fn(&Path) -> Option<String>) -> Option<PathBuf> {
+/// Returns the file `cpu.stat` of the nearest group that limits the CPU time of the process.
+pub(super) fn find_cpu_statistics(read: impl Fn(&Path) -> Option<String>) -> Option<PathBuf> {
     // Without a quota, these files begin with "max" or "-1".
     let is_quota = |text: String| text.starts_with(|first: char| first.is_ascii_digit());
     let has_quota = |group: &PathBuf| {

@@ -1,7 +1,9 @@
 //! The turns of connections that have no memory of their own. They live on the headroom, so they are few.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::error::RequestError;
 use crate::limits::caller::{Caller, User};
@@ -36,7 +38,7 @@ impl Guests {
         mut origin: User,
         budget_bytes: u64,
     ) -> Result<Held, RequestError> {
-        if self.dismissed().contains(&origin) {
+        if self.dismissed.lock().contains(&origin) {
             origin = User::NONE;
         }
         let waiting_max = (budget_bytes / BUDGET_BYTES_PER_WAITER).min(WAITING_MAX);
@@ -48,16 +50,10 @@ impl Guests {
     }
 
     pub(super) fn note_dismissal(&self, origin: User) {
-        let mut dismissed = self.dismissed();
+        let mut dismissed = self.dismissed.lock();
         if dismissed.len() >= DISMISSED_MAX {
             dismissed.clear();
         }
         dismissed.insert(origin);
-    }
-
-    fn dismissed(&self) -> MutexGuard<'_, HashSet<User>> {
-        self.dismissed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

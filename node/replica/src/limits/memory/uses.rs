@@ -6,7 +6,6 @@ use crate::limits::pool::Ceiling;
 pub const STREAM_BYTES: u64 = 12 << 10;
 /// The memory charged for a connection, without its calls. This includes the kernel's socket.
 pub(super) const CONNECTION_BYTES: u64 = 32 << 10;
-/// What TLS adds to a connection.
 pub(super) const TLS_BYTES: u64 = 10 << 10;
 /// The memory charged for a call in flight, without a large request or response.
 pub(super) const CALL_BYTES: u64 = 16 << 10;

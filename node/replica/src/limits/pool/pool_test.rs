@@ -75,11 +75,11 @@ async fn waiting_callers_take_turns() {
     let order = Mutex::new(Vec::new());
     let work = async |caller| {
         let _held = pool.take(caller, 1).await;
-        order.lock().unwrap().push(caller);
+        order.lock().push(caller);
     };
     let all = iter::repeat_n(greedy, 20).chain([other]).map(work);
     tokio::join!(biased; futures::future::join_all(all), async { drop(first) });
-    assert_eq!(order.lock().unwrap()[..3], [greedy, other, greedy]);
+    assert_eq!(order.lock()[..3], [greedy, other, greedy]);
 }
 
 #[tokio::test]

@@ -3,9 +3,11 @@
 //! The HTTP library doesn't run a call while its client takes nothing, so the call can't free its own memory.
 //! It keeps the memory in an [`InTransit`], where a pool can reach it.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The progress of one call, as pools see it.
 #[derive(Debug, Default)]
@@ -19,7 +21,10 @@ pub struct Transfer {
 
 impl Transfer {
     pub(super) fn stalled_for(&self, now: Instant) -> Duration {
-        let own = lock(&self.stalled_since).map_or(Duration::ZERO, |it| now.duration_since(it));
+        let own = self
+            .stalled_since
+            .lock()
+            .map_or(Duration::ZERO, |it| now.duration_since(it));
         (self.connection.get()).map_or(own, |it| own.min(it.stalled_for(now)))
     }
 
@@ -36,7 +41,7 @@ trait Discard: Send + Sync {
 
 impl<T: Send> Discard for Mutex<Option<T>> {
     fn discard(&self) -> bool {
-        let content = self.try_lock().ok().and_then(|mut content| content.take());
+        let content = self.try_lock().and_then(|mut content| content.take());
         content.is_some()
     }
 }
@@ -55,16 +60,16 @@ impl<T: Send + 'static> InTransit<T> {
         let content = Arc::new(Mutex::new(Some(content)));
         let weak = Arc::downgrade(&content);
         transfer.content.get_or_init(|| weak);
-        *lock(&transfer.stalled_since) = Some(Instant::now());
+        *transfer.stalled_since.lock() = Some(Instant::now());
         Self { transfer, content }
     }
 
     /// Notes that the client has made progress, and calls `step`. If that is ready, it is the client's turn
     /// again. Returns `None` if a pool has ended the transfer.
     pub fn advance<R>(&self, step: impl FnOnce(&mut T) -> Poll<R>) -> Option<Poll<R>> {
-        let mut content = lock(&self.content);
+        let mut content = self.content.lock();
         let result = step(content.as_mut()?);
-        *lock(&self.transfer.stalled_since) = result.is_ready().then(Instant::now);
+        *self.transfer.stalled_since.lock() = result.is_ready().then(Instant::now);
         Some(result)
     }
 
@@ -78,11 +83,7 @@ impl<T: Send + 'static> InTransit<T> {
     /// Completes the transfer. Returns `None` if a pool has ended it.
     #[must_use]
     pub fn finish(self) -> Option<T> {
-        *lock(&self.transfer.stalled_since) = None;
-        lock(&self.content).take()
+        *self.transfer.stalled_since.lock() = None;
+        self.content.lock().take()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -147,13 +147,7 @@ impl DriverTask {
 
     pub(super) fn on_client(&mut self, request: ClientRequest) {
         match request {
-            ClientRequest::Propose(proposal) => _ = self.step(DriverInput::Propose(proposal)),
-            ClientRequest::Read(reply) => _ = self.step(DriverInput::Read(reply)),
-            ClientRequest::Renew {
-                arrived,
-                leases,
-                reply,
-            } => _ = self.step(DriverInput::Renew(arrived, leases, reply)),
+            ClientRequest::Driver(input) => _ = self.step(input),
             ClientRequest::Forwarded {
                 from,
                 stream,
@@ -185,9 +179,7 @@ impl DriverTask {
 
     pub(super) fn on_peer_event(&mut self, event: PeerEvent) -> Option<ExitReason> {
         let input = match event {
-            PeerEvent::Message(message, stamp) => DriverInput::of_message(message, stamp),
-            PeerEvent::Committed(peer, stamp) => DriverInput::PeerCommitted(peer, stamp),
-            PeerEvent::Holds(peer, held) => DriverInput::PeerHolds(peer, held),
+            PeerEvent::Driver(input) => input,
             PeerEvent::Witnessed { by, statement, url } => {
                 let response = self.step(DriverInput::Witnessed(by, statement));
                 if let Some(url) = url.filter(|_| response == Response::Witness) {
@@ -195,37 +187,13 @@ impl DriverTask {
                 }
                 return None;
             }
-            PeerEvent::PingAnswered { id, took } => DriverInput::PingAnswered(id, took),
-            PeerEvent::ConnectionRefused(id) => DriverInput::ConnectionRefused(id),
-            PeerEvent::Obstacle(id, obstacle) => DriverInput::Obstacle(id, obstacle),
-            PeerEvent::Clock(id, offset_ms) => DriverInput::PeerClock(id, offset_ms),
-            PeerEvent::Note(from, note) => DriverInput::Note(from, note),
-            PeerEvent::DataArriving => DriverInput::DataArriving,
-            PeerEvent::Receiving(from) => DriverInput::Receiving(from),
-            PeerEvent::DiskSpace { id, is_full } => DriverInput::PeerSpace(id, is_full),
-            PeerEvent::StoreDamage(id, is_damaged) => DriverInput::PeerDamage(id, is_damaged),
-            PeerEvent::Report { id, report } => DriverInput::Report(id, report),
-            PeerEvent::LateRenewals(data) => DriverInput::LateRenewals(data),
-            PeerEvent::Renewed { by, request, ttls } => DriverInput::RenewedBy(by, request, ttls),
-            PeerEvent::RollbackClaimed { by, evidence } => {
-                DriverInput::RollbackClaimed(by, evidence)
-            }
+
             PeerEvent::UnknownSender { id, answers } => {
                 self.outputs.transport.on_unknown_sender(id, answers);
                 return None;
             }
-            PeerEvent::Connected {
-                id,
-                start,
-                leader_log_end,
-                handled,
-            } => {
-                self.step(DriverInput::Connected(id, start, leader_log_end));
-                let _ = handled.send(());
-                return None;
-            }
-            PeerEvent::StreamBroke { id, handled } => {
-                self.step(DriverInput::Disconnected(id));
+            PeerEvent::Awaited(input, handled) => {
+                self.step(input);
                 let _ = handled.send(());
                 return None;
             }

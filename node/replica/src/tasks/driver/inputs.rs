@@ -18,27 +18,28 @@ use crate::tasks::maintenance::MaintenanceEvent;
 use crate::transport::{PeerEvent, SnapshotEvent};
 
 /// Inputs from this member's own tasks. The driver handles them before all other inputs.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(crate) enum Input {
     /// From the write-ahead log.
+    #[from]
     Wal(WalEvent),
     /// From the apply task and from background work, which need no answer.
+    #[from]
     Driver(DriverInput),
-    /// From the store's maintenance.
+    #[from]
     Maintenance(MaintenanceEvent),
-    /// From the transfer of snapshots.
+    #[from]
     Snapshot(SnapshotEvent),
     /// From the thread that keeps disk space in reserve.
+    #[from]
     Reserve(ReserveEvent),
-    /// From the thread that reads old entries.
+    #[from]
     OldEntriesRead(OldEntriesRead),
     /// The memory limit has changed; see [`raftery_driver::Driver::limit_memory`].
     LimitMemory(usize),
     /// This member cannot apply its next entry, and asks for a snapshot.
     PeerStalled(MemberId),
-    /// Transfer leadership.
     Transfer {
-        /// The member that is to become leader.
         to: MemberId,
         /// Whether a person has chosen it.
         is_chosen: bool,
@@ -51,9 +52,7 @@ pub(crate) enum Input {
     ReportLog(Box<Question>, oneshot::Sender<LogReport>),
     /// The reports of this member's peers. Reply once they are handled.
     LogReports(BTreeMap<MemberId, LogReport>, oneshot::Sender<()>),
-    /// Change the membership.
     Change {
-        /// The requested membership change.
         change: ConfChange,
         /// The index of the configuration for which the caller planned this change.
         expected: Option<LogIndex>,
@@ -65,44 +64,7 @@ pub(crate) enum Input {
     PublishStatus(oneshot::Sender<()>),
     /// The operator says that another member has continued alone.
     LineageEnded,
-    /// Stop the driver.
     Stop,
-}
-
-impl From<WalEvent> for Input {
-    fn from(event: WalEvent) -> Self {
-        Self::Wal(event)
-    }
-}
-
-impl From<DriverInput> for Input {
-    fn from(input: DriverInput) -> Self {
-        Self::Driver(input)
-    }
-}
-
-impl From<MaintenanceEvent> for Input {
-    fn from(event: MaintenanceEvent) -> Self {
-        Self::Maintenance(event)
-    }
-}
-
-impl From<SnapshotEvent> for Input {
-    fn from(event: SnapshotEvent) -> Self {
-        Self::Snapshot(event)
-    }
-}
-
-impl From<ReserveEvent> for Input {
-    fn from(event: ReserveEvent) -> Self {
-        Self::Reserve(event)
-    }
-}
-
-impl From<OldEntriesRead> for Input {
-    fn from(event: OldEntriesRead) -> Self {
-        Self::OldEntriesRead(event)
-    }
 }
 
 /// The reason why the driver ended.
@@ -120,10 +82,8 @@ pub enum ExitReason {
     StateFailed(StateError),
 }
 
-/// The channels to the driver.
 #[derive(Clone, Debug)]
 pub(crate) struct DriverHandle {
-    /// Inputs from this member's own tasks.
     pub inputs: mpsc::UnboundedSender<Input>,
     /// Messages from peers, and events about them; a bounded queue.
     pub peers: mpsc::Sender<PeerEvent>,
@@ -138,10 +98,8 @@ pub(crate) struct DriverHandle {
 /// The receiving ends of the channels in [`DriverHandle`].
 #[derive(Debug)]
 pub(crate) struct Inbox {
-    /// Inputs from this member's own tasks.
     pub inputs: mpsc::UnboundedReceiver<Input>,
     /// Messages from peers, and events about them.
     pub peers: mpsc::Receiver<PeerEvent>,
-    /// Requests from clients.
     pub clients: mpsc::Receiver<ClientRequest>,
 }
