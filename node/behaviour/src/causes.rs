@@ -13,11 +13,7 @@ pub(crate) fn explain(
     own: &mut Vec<Verdict>,
 ) {
     let (member, situation) = (one.member, around.of(one.member));
-    let verdict = |points, reason| Verdict {
-        member,
-        points,
-        reason,
-    };
+    let verdict = |points, reason| Verdict::new(member, points, reason);
     let obstacle = situation
         .obstacle
         .filter(|_| one.heartbeats_acknowledged == 0);

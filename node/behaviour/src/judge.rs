@@ -20,7 +20,7 @@
 //! records their views ([`crate::LeaderRatings`]). While most followers find the leader slow, it earns no
 //! points. The one exception: a member that reports far more load than the others may answer late.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::observation::{MemberId, Observation};
@@ -53,19 +53,6 @@ impl TimingLimits {
     }
 }
 
-/// Judges one window of all members, including the leader. `were_slow` contains the members that
-/// were slow in the previous window ([`Verdict::is_slow`]).
-#[must_use]
-pub fn judge_window(
-    seen: &[Observation],
-    were_slow: &BTreeSet<MemberId>,
-    limits: &TimingLimits,
-    scoring: &Scoring,
-) -> Vec<Verdict> {
-    let was_slow = |member| were_slow.contains(&member);
-    judge_with(seen, was_slow, &Allowances::default(), limits, scoring)
-}
-
 /// The knowledge that earlier windows and the circumstances add to one window.
 #[derive(Debug, Default)]
 pub(crate) struct Allowances {
@@ -75,9 +62,9 @@ pub(crate) struct Allowances {
     pub(crate) steady_sync_micros: Option<u64>,
 }
 
+/// Judges one window of all members, including the leader.
 pub(crate) fn judge_with(
     seen: &[Observation],
-    was_slow: impl Fn(MemberId) -> bool,
     allowances: &Allowances,
     limits: &TimingLimits,
     scoring: &Scoring,
@@ -88,16 +75,15 @@ pub(crate) fn judge_with(
         let mut reasons = Vec::new();
         judge_events(one, scoring, &mut reasons);
         if !judge_heartbeats(one, limits, scoring, &comparison, &mut reasons) {
-            let again = was_slow(one.member);
-            judge_slowness(one, again, limits, scoring, &comparison, &mut reasons);
+            judge_slowness(one, limits, scoring, &comparison, &mut reasons);
             reward_health(one, scoring, &comparison, &mut reasons);
         }
         let member = one.member;
-        verdicts.extend(reasons.into_iter().map(|(points, reason)| Verdict {
-            member,
-            points,
-            reason,
-        }));
+        verdicts.extend(
+            reasons
+                .into_iter()
+                .map(|(points, reason)| Verdict::new(member, points, reason)),
+        );
     }
     verdicts
 }
@@ -201,7 +187,6 @@ fn judge_heartbeats(
 
 fn judge_slowness(
     seen: &Observation,
-    again: bool,
     limits: &TimingLimits,
     scoring: &Scoring,
     comparison: &Comparison,
@@ -221,9 +206,7 @@ fn judge_slowness(
     }
     let by_ratio = |value: u64, median: u64| {
         let base = median.max(scoring.floor_micros);
-        if !again {
-            0
-        } else if value >= base.saturating_mul(8) {
+        if value >= base.saturating_mul(8) {
             -scoring.points.very_slow
         } else if value >= base.saturating_mul(4) {
             -scoring.points.slow

@@ -25,19 +25,6 @@ pub fn rank_members(scores: &BTreeMap<MemberId, Score>) -> Vec<MemberId> {
     members.into_iter().map(|(id, _)| *id).collect()
 }
 
-/// Returns by how much each member should delay its campaigns, in addition to the random delay: one
-/// `step` for each better member.
-#[must_use]
-pub fn election_delays(
-    scores: &BTreeMap<MemberId, Score>,
-    step: Duration,
-) -> BTreeMap<MemberId, Duration> {
-    let ranked = rank_members(scores).into_iter().zip(0..);
-    ranked
-        .map(|(id, place): (_, u32)| (id, step * place))
-        .collect()
-}
-
 /// Decides whether a slow leader hands over, and to which member.
 ///
 /// Invariant: `doublings <= COOLDOWN_DOUBLINGS_MAX`.
@@ -118,9 +105,6 @@ mod tests {
         assert_eq!(rank_members(&all), [B, C, A]);
         let all = scores([(A, score(0, 210)), (B, score(0, 310)), (C, score(0, 410))]);
         assert_eq!(rank_members(&all), [C, B, A]);
-        let step = Duration::from_millis(7);
-        let expected = [(C, Duration::ZERO), (B, step), (A, step * 2)];
-        assert_eq!(election_delays(&all, step), BTreeMap::from(expected));
     }
 
     #[test]

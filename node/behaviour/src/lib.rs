@@ -2,7 +2,7 @@
 //!
 //! This crate measures followers ([`Observer`]) and the local member ([`LocalMonitor`]), turns
 //! measurements into points ([`TermJudge`]) and points into scores ([`Score`]), and derives from
-//! the scores who should lead ([`TransferPolicy`], [`election_delays`]). It also contains timers
+//! the scores who should lead ([`TransferPolicy`], [`rank_members`]). It also contains timers
 //! that adapt to measured latencies ([`AdaptiveTimers`]). It never reads a clock and does no I/O:
 //! every input comes with `now`, the time since boot, and the same inputs give the same outputs.
 //!
@@ -43,8 +43,8 @@ mod views;
 pub use calm::Calm;
 pub use circumstances::{Circumstances, Excuse, Lapse, Obstacle, Presence, Restart, Situation};
 pub use clocks::{CLOCK_DIFFERENCE_MAX_MS, agreed_offset_ms};
-pub use judge::{TimingLimits, judge_window};
-pub use leadership::{TransferPolicy, election_delays, rank_members};
+pub use judge::TimingLimits;
+pub use leadership::{TransferPolicy, rank_members};
 pub use lives::{Lives, PLANNED_ABSENCE_MAX};
 pub use majority::has_electable_voter;
 pub use meter::LocalMonitor;

@@ -201,11 +201,7 @@ impl Links {
 
     /// Returns the verdict on a member whose links all lose packets, or those on its single bad links.
     pub(crate) fn verdicts(&self, member: MemberId, scoring: &Scoring) -> Vec<Verdict> {
-        let verdict = |points, reason| Verdict {
-            member,
-            points,
-            reason,
-        };
+        let verdict = |points, reason| Verdict::new(member, points, reason);
         if self.loses_packets(member) {
             let reason = Reason::PacketLoss {
                 lossy: self

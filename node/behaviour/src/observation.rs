@@ -1,19 +1,14 @@
 //! The measurements of the members in one window (normally one second).
 
-use std::fmt;
-
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// ID of a member of the Raft configuration. Printed as 16 hexadecimal digits, in JSON as well,
 /// because JSON numbers can't represent all 64-bit values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display,
+)]
+#[display("{_0:016x}")]
 pub struct MemberId(pub u64);
-
-impl fmt::Display for MemberId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
 
 impl Serialize for MemberId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -40,7 +35,18 @@ impl<'de> Deserialize<'de> for MemberId {
 
 /// The number of a window within a term, counted from 0.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
 )]
 pub struct Window(pub u64);
 
@@ -49,12 +55,6 @@ impl Window {
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
-    }
-}
-
-impl fmt::Display for Window {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
     }
 }
 
@@ -70,7 +70,7 @@ pub struct Percentiles {
 }
 
 /// A member's own measurements of itself and of its leader in one window. Nothing in it can make
-/// the member look better than others measured it ([`crate::judge_window`]).
+/// the member look better than others measured it (module `judge`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// Duration of the fsyncs of the write-ahead log.
@@ -135,7 +135,7 @@ pub struct Events {
 }
 
 /// All measurements of one member in one window, both by its leader and by itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Observation {
     /// The member.
     pub member: MemberId,
@@ -176,18 +176,7 @@ impl Observation {
     pub fn blank(member: MemberId) -> Self {
         Self {
             member,
-            is_leader: false,
-            heartbeats_sent: 0,
-            heartbeats_acknowledged: 0,
-            heartbeats_missed: 0,
-            round_trips: None,
-            round_trip_min_micros: None,
-            appends: None,
-            lag_ms: 0,
-            lag_entries: 0,
-            last_heard_ms: None,
-            events: Events::default(),
-            report: None,
+            ..Self::default()
         }
     }
 

@@ -272,10 +272,9 @@ impl Follower {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
-    use crate::judge::judge_window;
+    use crate::judge::{Allowances, judge_with};
     use crate::observation::Percentiles;
     use crate::scoring::Scoring;
 
@@ -360,9 +359,9 @@ mod tests {
             (seen[1].heartbeats_sent, seen[1].heartbeats_missed),
             (10, 10)
         );
-        let verdicts = judge_window(
+        let verdicts = judge_with(
             &seen,
-            &BTreeSet::new(),
+            &Allowances::default(),
             observer.limits(),
             &Scoring::default(),
         );
@@ -416,9 +415,9 @@ mod tests {
         // the window ends.
         let seen = observer.finish_window(ms(31_000));
         assert_eq!(seen[0].heartbeats_missed, 0);
-        let verdicts = judge_window(
+        let verdicts = judge_with(
             &seen[..1],
-            &BTreeSet::new(),
+            &Allowances::default(),
             observer.limits(),
             &Scoring::default(),
         );

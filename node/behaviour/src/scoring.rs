@@ -1,14 +1,14 @@
 //! The settings by which members are judged. They are replicated and changed only by log entries,
 //! so that all members compute the same scores.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// The version of the rules that turn verdicts into scores. Each batch of the ledger names its
 /// version, so that scores can be computed again later. A member that doesn't support the version
 /// must not guess. So a leader may use new rules only once the cluster version allows them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct Rules(pub u16);
 
@@ -25,12 +25,6 @@ impl Rules {
     #[must_use]
     pub fn is_supported(self) -> bool {
         (1..=Self::HIGHEST.0).contains(&self.0)
-    }
-}
-
-impl fmt::Display for Rules {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

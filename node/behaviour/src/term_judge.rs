@@ -1,4 +1,4 @@
-//! Judges the windows of one term. It adds what one window can't show to the rules of [`crate::judge_window`].
+//! Judges the windows of one term. It adds what one window can't show to the rules of [`crate::judge`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +83,7 @@ impl TermJudge {
             late_micros: seen.iter().map(|it| (it.member, late_micros(it))).collect(),
             steady_sync_micros: self.steadiest_sync(seen, around),
         };
-        let mut all = judge_with(seen, |_| true, &allowances, limits, scoring);
+        let mut all = judge_with(seen, &allowances, limits, scoring);
         for one in seen.iter().filter(|it| !it.is_leader) {
             self.links.excuse(one.member, &mut all);
         }
@@ -209,11 +209,7 @@ impl TermJudge {
             acknowledged => Reason::AcknowledgedInTime { acknowledged },
         };
         let points = scoring.points.healthy;
-        own.push(Verdict {
-            member,
-            points,
-            reason,
-        });
+        own.push(Verdict::new(member, points, reason));
     }
 
     /// A follower's links count as slow only if they have got worse, and stay so.
@@ -258,11 +254,7 @@ impl TermJudge {
                 )
             });
             let (points, reason) = judge_lapse(lapse, !self.were_absent.insert(member), scoring);
-            found.push(Verdict {
-                member,
-                points,
-                reason,
-            });
+            found.push(Verdict::new(member, points, reason));
         }
         if own
             .iter()
@@ -325,9 +317,5 @@ fn apply_excuse(excuse: Excuse, last_restart: Restart, verdicts: &mut Vec<Verdic
 }
 
 fn neutral(member: MemberId, reason: Reason) -> Verdict {
-    Verdict {
-        member,
-        points: 0,
-        reason,
-    }
+    Verdict::new(member, 0, reason)
 }

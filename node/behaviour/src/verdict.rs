@@ -284,6 +284,14 @@ impl Kind {
 }
 
 impl Verdict {
+    pub(crate) fn new(member: MemberId, points: i32, reason: Reason) -> Self {
+        Self {
+            member,
+            points,
+            reason,
+        }
+    }
+
     /// Returns true if this verdict increases the member's fast score. Missed heartbeats without a
     /// penalty don't: either the leader or the link may have lost them, or the cluster's settings
     /// assign them no points ([`crate::Points::missed`]).

@@ -6,10 +6,12 @@ use prost::Message;
 use crate::error::FileError;
 use crate::record::{Lease, decode_revision};
 
-pub(crate) trait Buckets {
+/// The small buckets of a snapshot. Each method fails if they are unreadable or damaged.
+pub trait Buckets {
     /// A missing bucket has no pairs.
     fn pairs(&self, bucket: &str) -> impl Iterator<Item = Result<(Bytes, Bytes), FileError>>;
 
+    /// Returns the value of a key.
     fn get(&self, bucket: &str, key: &str) -> Result<Option<Bytes>, FileError> {
         for pair in self.pairs(bucket) {
             let (found, value) = pair?;
@@ -20,6 +22,7 @@ pub(crate) trait Buckets {
         Ok(None)
     }
 
+    /// Returns all leases.
     fn leases(&self) -> impl Iterator<Item = Result<Lease, FileError>> {
         self.pairs("lease").map(|pair| {
             let (id, value) = pair?;
@@ -29,6 +32,7 @@ pub(crate) trait Buckets {
         })
     }
 
+    /// Returns the compact revision, even if etcd hasn't finished that compaction; −1 if there is none.
     fn compact_revision(&self) -> Result<i64, FileError> {
         let mut newest = -1;
         for name in ["scheduledCompactRev", "finishedCompactRev"] {

@@ -10,7 +10,7 @@ use ring::digest::{Context, SHA256};
 use crate::bolt::{Bucket, Cursor, Database};
 use crate::buckets::Buckets;
 use crate::error::FileError;
-use crate::record::{Lease, Record};
+use crate::record::Record;
 
 const CHECKSUM_BYTES: u64 = 32;
 /// A file has a checksum if its size exceeds a multiple of this by the checksum's size.
@@ -25,10 +25,6 @@ pub struct EtcdFile {
     buckets: Vec<(Bytes, Bucket)>,
     file_bytes: u64,
 }
-
-/// The writes in a file, oldest first.
-#[derive(Debug)]
-pub struct Records<'a>(Cursor<'a>);
 
 impl EtcdFile {
     /// Opens a file, and reads its list of buckets.
@@ -111,9 +107,9 @@ impl EtcdFile {
     }
 
     /// Returns all writes. They may include some that the compact revision has made unreadable.
-    #[must_use]
-    pub fn records(&self) -> Records<'_> {
-        Records(self.pairs("key"))
+    pub fn records(&self) -> impl Iterator<Item = Result<Record, FileError>> {
+        self.pairs("key")
+            .map(|pair| pair.and_then(|(key, value)| Record::decode(&key, value)))
     }
 
     /// Returns the revision that etcd has with this file. This reads all writes.
@@ -123,19 +119,6 @@ impl EtcdFile {
     pub fn revision(&self) -> Result<i64, FileError> {
         let least = self.compact_revision()?.max(1);
         (self.records()).try_fold(least, |newest, record| Ok(record?.revision.max(newest)))
-    }
-
-    /// Returns all leases.
-    pub fn leases(&self) -> impl Iterator<Item = Result<Lease, FileError>> {
-        Buckets::leases(self)
-    }
-
-    /// Returns the compact revision, even if etcd hasn't finished that compaction; −1 if there is none.
-    ///
-    /// # Errors
-    /// If the file is unreadable or damaged.
-    pub fn compact_revision(&self) -> Result<i64, FileError> {
-        Buckets::compact_revision(self)
     }
 
     /// Returns the hash that `etcdutl snapshot status` prints: a CRC-32C of all buckets.
@@ -181,18 +164,6 @@ impl EtcdFile {
 impl Buckets for EtcdFile {
     fn pairs(&self, bucket: &str) -> impl Iterator<Item = Result<(Bytes, Bytes), FileError>> {
         Self::pairs(self, bucket)
-    }
-}
-
-impl Iterator for Records<'_> {
-    type Item = Result<Record, FileError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        Some(
-            self.0
-                .next()?
-                .and_then(|(key, value)| Record::decode(&key, value)),
-        )
     }
 }
 

@@ -32,9 +32,10 @@ mod writer;
 #[cfg(test)]
 mod file_test;
 
+pub use self::buckets::Buckets;
 pub use self::data_dir::{DataDir, EtcdMember, EtcdMembers};
 pub use self::error::FileError;
-pub use self::file::{EtcdFile, Records};
+pub use self::file::EtcdFile;
 pub use self::record::{Lease, Put, Record};
 pub use self::stream::{RecordStream, Trailer};
 pub use self::writer::{Contents, Layout, SnapshotWriter};

@@ -8,7 +8,7 @@ use raftery_proto::imports::Users;
 use crate::bolt::{Leaves, Scan};
 use crate::buckets::Buckets;
 use crate::error::FileError;
-use crate::record::{Lease, Record};
+use crate::record::Record;
 use crate::users;
 
 /// The writes of a snapshot, oldest first. They are known to be intact only if the iterator ends without an error.
@@ -78,19 +78,6 @@ impl<R: Read> Iterator for RecordStream<R> {
 }
 
 impl Trailer {
-    /// Returns all leases.
-    pub fn leases(&self) -> impl Iterator<Item = Result<Lease, FileError>> {
-        Buckets::leases(self)
-    }
-
-    /// Returns the compact revision; −1 if there is none.
-    ///
-    /// # Errors
-    /// If it is malformed.
-    pub fn compact_revision(&self) -> Result<i64, FileError> {
-        Buckets::compact_revision(self)
-    }
-
     /// Returns all users and roles, sorted by their names.
     ///
     /// # Errors
@@ -114,6 +101,7 @@ mod tests {
     use raftery_proto::authpb::{Role, User};
 
     use super::*;
+    use crate::record::Lease;
     use crate::writer::{Contents, SnapshotWriter};
 
     fn read(bytes: &[u8]) -> io::Result<Vec<Record>> {

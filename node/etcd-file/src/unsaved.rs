@@ -16,6 +16,7 @@ use raftery_proto::etcdserverpb::request_op::Request;
 use raftery_proto::etcdserverpb::{self as pb, Compare};
 use raftery_proto::imports::Users;
 
+use crate::buckets::Buckets;
 use crate::error::FileError;
 use crate::file::EtcdFile;
 use crate::record::Put;

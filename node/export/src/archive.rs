@@ -9,7 +9,7 @@ use mongodb::error::{Error as DriverError, ErrorKind};
 use mongodb::options::{
     Acknowledgment, ClientOptions, Hint, ReadConcern, ReadPreference, WriteConcern,
 };
-use mongodb::{Client, Collection, Cursor, Database};
+use mongodb::{Client, Collection, Cursor, Database, IndexModel};
 use serde::de::DeserializeOwned;
 
 use crate::clocks::{Clocks, OtherClock};
@@ -46,7 +46,6 @@ pub struct Archive {
     is_exclusive: bool,
 }
 
-/// An index of a collection.
 #[derive(Debug)]
 pub(crate) struct StoredIndex {
     pub(crate) name: String,
@@ -162,23 +161,18 @@ impl Archive {
         collection: &str,
     ) -> Result<Vec<StoredIndex>, ExportError> {
         let target = self.collection(collection);
-        let list = async {
-            let mut cursor = target.list_indexes().await?;
-            let mut found = Vec::new();
-            while cursor.advance().await? {
-                let index = cursor.deserialize_current()?;
-                let options = index.options.unwrap_or_default();
-                let is_whole = options.partial_filter_expression.is_none();
-                found.push(StoredIndex {
-                    name: options.name.unwrap_or_default(),
-                    keys: index.keys,
-                    expires_after: options.expire_after.filter(|_| is_whole),
-                });
+        let list = async { read_all(target.list_indexes().await?).await };
+        let describe = |index: IndexModel| {
+            let options = index.options.unwrap_or_default();
+            let is_whole = options.partial_filter_expression.is_none();
+            StoredIndex {
+                name: options.name.unwrap_or_default(),
+                keys: index.keys,
+                expires_after: options.expire_after.filter(|_| is_whole),
             }
-            Ok::<_, DriverError>(found)
         };
         match self.with_timeout(list).await? {
-            Ok(found) => Ok(found),
+            Ok(found) => Ok(found.into_iter().map(describe).collect()),
             Err(error) if has_code(&error, NAMESPACE_NOT_FOUND) => Ok(Vec::new()),
             Err(error) => Err(self.convert_error(error)),
         }

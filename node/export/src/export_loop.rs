@@ -1,12 +1,13 @@
 //! The task that exports batches while this node is the leader.
 
-use std::future::Future;
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use raftery_ledger::LedgerRow;
 use tokio::sync::watch;
 
+use crate::archive::Archive;
 use crate::clocks::OtherClock;
 use crate::error::{DENIED, VOLUME_OF, with_causes};
 use crate::expiry::Expiry;
@@ -28,13 +29,14 @@ const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const NOTHING_EXPORTED: &str = "MongoDB has not taken any documents yet";
 
 /// Access to the replicated ledger: provides the batches and replicates the export cursor.
+#[async_trait]
 pub trait BatchSource: Send + Sync + 'static {
     /// Returns the first batches after the replicated export cursor, at most `max`. Waits until
     /// there is one. Must be cancel-safe.
     ///
     /// # Errors
     /// If the batches can't be read from the disk.
-    fn next_batches(&self, max: usize) -> impl Future<Output = Result<Batches, ReadError>> + Send;
+    async fn next_batches(&self, max: usize) -> Result<Batches, ReadError>;
 
     /// Moves the export cursor to `index` with a log entry. Returns when this node has applied the
     /// entry, so that the next call of [`BatchSource::next_batches`] starts after the cursor.
@@ -42,34 +44,27 @@ pub trait BatchSource: Send + Sync + 'static {
     /// # Errors
     /// If the entry was not committed, or if that is unknown. The loop then exports the same
     /// batches again.
-    fn mark_exported(&self, index: u64) -> impl Future<Output = Result<(), CursorError>> + Send;
+    async fn mark_exported(&self, index: u64) -> Result<(), CursorError>;
 
     /// Returns the exported batches to look up in MongoDB in order to detect a loss, see
     /// [`raftery_ledger::Ledger::loss_check_samples`].
     ///
     /// # Errors
     /// If the batches can't be read from the disk.
-    fn loss_check_samples(
-        &self,
-        since_unix_ms: u64,
-    ) -> impl Future<Output = Result<Vec<LedgerRow>, ReadError>> + Send;
+    async fn loss_check_samples(&self, since_unix_ms: u64) -> Result<Vec<LedgerRow>, ReadError>;
 
     /// Returns the first exported batches after `index` that are still retained, at most `max`.
     ///
     /// # Errors
     /// If the batches can't be read from the disk.
-    fn exported_after(
-        &self,
-        index: u64,
-        max: usize,
-    ) -> impl Future<Output = Result<Vec<LedgerRow>, ReadError>> + Send;
+    async fn exported_after(&self, index: u64, max: usize) -> Result<Vec<LedgerRow>, ReadError>;
 
     /// Returns the clocks that can reveal an error of this node's wall clock. Nothing expires while there is none.
-    fn other_clocks(&self) -> impl Future<Output = Vec<OtherClock>> + Send;
+    async fn other_clocks(&self) -> Vec<OtherClock>;
 
     /// Returns what is known about the members. Without it, their names are not exported.
-    fn roster(&self) -> impl Future<Output = Option<Roster>> + Send {
-        async { None }
+    async fn roster(&self) -> Option<Roster> {
+        None
     }
 }
 
@@ -126,8 +121,6 @@ pub struct ExportStatus {
     pub exported_index: u64,
     /// The number of batches that waited for export when the loop last checked.
     pub pending: u64,
-    /// Time of the last success by this node's wall clock, in milliseconds since 1970.
-    pub last_success_unix_ms: Option<u64>,
 }
 
 impl ExportStatus {
@@ -157,21 +150,20 @@ impl ExportStatus {
 ///
 /// Each failure halves the number of batches in the next attempt, and each success doubles it. So a
 /// backlog gets through in small parts even if the server is slow or connections keep breaking.
-#[derive(Debug)]
-pub struct ExportLoop<S> {
+pub struct ExportLoop {
     settings: ExportSettings,
-    source: S,
+    source: Box<dyn BatchSource>,
     is_leading: watch::Receiver<bool>,
     status: watch::Sender<ExportStatus>,
 }
 
-impl<S: BatchSource> ExportLoop<S> {
+impl ExportLoop {
     /// Creates a loop that exports while `is_leading` is true. The returned receiver has its
     /// status.
     #[must_use]
     pub fn new(
         settings: ExportSettings,
-        source: S,
+        source: Box<dyn BatchSource>,
         is_leading: watch::Receiver<bool>,
     ) -> (Self, watch::Receiver<ExportStatus>) {
         let (status, status_receiver) = watch::channel(ExportStatus::default());
@@ -307,7 +299,6 @@ impl<S: BatchSource> ExportLoop<S> {
             status.warning = warning;
             status.exported_index = last.index;
             status.pending = pending.saturating_sub(rows.len() as u64);
-            status.last_success_unix_ms = unix_ms();
         });
         Ok(())
     }
@@ -320,7 +311,8 @@ impl<S: BatchSource> ExportLoop<S> {
             retention,
             drops_oldest,
         } = &self.settings;
-        let exporter = Exporter::connect_from_file(uri_file, tls, lineage, *retention).await?;
+        let archive = Archive::connect_from_file(uri_file, tls, lineage).await?;
+        let exporter = Exporter::new(archive, *retention).await?;
         let mut connection = Connection {
             upkeep: Upkeep::start(exporter.archive(), *retention, *drops_oldest).await?,
             exporter,
@@ -458,11 +450,6 @@ fn retry_delay(failures: u32) -> Duration {
         .saturating_mul(2_u32.saturating_pow(failures.min(16)))
         .min(RETRY_DELAY_MAX);
     full.mul_f64(0.5 + fastrand::f64() / 2.0)
-}
-
-fn unix_ms() -> Option<u64> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
-    u64::try_from(since.as_millis()).ok()
 }
 
 #[cfg(test)]

@@ -1,21 +1,19 @@
 //! Writes batches to MongoDB so that each document is stored exactly once.
 
 use std::collections::{HashMap, HashSet};
-use std::path::Path;
 use std::time::Duration;
 
 use mongodb::bson::{Bson, Document, doc};
-use mongodb::error::{Error as DriverError, ErrorKind, InsertManyError};
+use mongodb::error::{ErrorKind, InsertManyError};
 use mongodb::options::{ReadConcern, WriteConcern};
 use raftery_ledger::LedgerRow;
 
-use crate::archive::{Archive, expiry_cutoff_unix_ms, index_and_ordinal};
+use crate::archive::{Archive, expiry_cutoff_unix_ms, index_and_ordinal, read_all};
 use crate::document::{
     INTERVALS_COLLECTION, REWARDS_COLLECTION, SCORINGS_COLLECTION, as_schema_2, documents,
 };
 use crate::error::ExportError;
 use crate::expiry::{EXPIRING_COLLECTIONS, Expiry};
-use crate::tls::MongodbTls;
 
 const INSERT_DOCUMENTS_MAX: usize = 1_000;
 /// The most bytes in an insert of several documents. Far below MongoDB's limit of 48 MB for a
@@ -33,20 +31,6 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Like [`Exporter::connect`], with the connection string that is the only content of the file.
-    ///
-    /// # Errors
-    /// The errors of [`Archive::connect_from_file`] and [`Exporter::connect`].
-    pub async fn connect_from_file(
-        path: &Path,
-        tls: &MongodbTls,
-        lineage: &str,
-        retention: Option<Duration>,
-    ) -> Result<Self, ExportError> {
-        let archive = Archive::connect_from_file(path, tls, lineage).await?;
-        Self::new(archive, retention).await
-    }
-
     /// Connects to the database that `uri` names (default `raftery`). `lineage` is the hexadecimal
     /// ID of the history that the batches belong to. Verdicts and intervals that are older than
     /// `retention` never count as missing.
@@ -63,7 +47,10 @@ impl Exporter {
         Self::new(archive, retention).await
     }
 
-    async fn new(archive: Archive, retention: Option<Duration>) -> Result<Self, ExportError> {
+    pub(crate) async fn new(
+        archive: Archive,
+        retention: Option<Duration>,
+    ) -> Result<Self, ExportError> {
         let ping = archive.database().run_command(doc! { "ping": 1 });
         archive.run(ping).await?;
         Ok(Self { archive, retention })
@@ -211,17 +198,24 @@ impl Exporter {
             .iter()
             .filter_map(|document| document.get("_id"))
             .collect();
-        let filter = doc! { "_id": { "$in": ids } };
-        let hashes = self
+        let target = self.archive.collection(collection);
+        let find = target
+            .find(doc! { "_id": { "$in": ids } })
+            .projection(doc! { "hash": 1 });
+        let find = find.read_concern(ReadConcern::majority());
+        let stored = self
             .archive
-            .with_timeout(self.read_stored_hashes(collection, filter))
+            .run(async { read_all(find.await?).await })
             .await?;
-        let hashes = hashes.map_err(|error| self.archive.convert_error(error))?;
+        let hashes: HashMap<_, _> = stored
+            .iter()
+            .map(|it| (index_and_ordinal(it), it.get("hash")))
+            .collect();
         for document in documents {
             match hashes.get(&index_and_ordinal(document)) {
-                Some(stored) if stored.as_ref() == document.get("hash") => {}
+                Some(stored) if *stored == document.get("hash") => {}
                 // Release e2a9e84 may have stored the batch and stopped before it moved the cursor.
-                Some(stored) if stored.as_ref() == as_schema_2(document).get("hash") => {}
+                Some(stored) if *stored == as_schema_2(document).get("hash") => {}
                 Some(_) => {
                     let id = document
                         .get("_id")
@@ -237,23 +231,6 @@ impl Exporter {
             }
         }
         Ok(())
-    }
-
-    /// Reads the hashes of the stored documents, by index and ordinal.
-    async fn read_stored_hashes(
-        &self,
-        collection: &'static str,
-        filter: Document,
-    ) -> Result<HashMap<(Option<i64>, Option<i64>), Option<Bson>>, DriverError> {
-        let target = self.archive.collection(collection);
-        let find = target.find(filter).projection(doc! { "hash": 1 });
-        let mut cursor = find.read_concern(ReadConcern::majority()).await?;
-        let mut hashes = HashMap::new();
-        while cursor.advance().await? {
-            let stored = cursor.deserialize_current()?;
-            hashes.insert(index_and_ordinal(&stored), stored.get("hash").cloned());
-        }
-        Ok(hashes)
     }
 
     /// Returns an error if the insert failed for any reason other than duplicate keys.

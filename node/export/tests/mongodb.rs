@@ -274,10 +274,11 @@ async fn errors_name_the_cause_and_never_the_password() {
     assert!(!error.contains("secret"), "{error}");
 
     let missing = Path::new("/nonexistent/uri");
-    let error = Exporter::connect_from_file(missing, &MongodbTls::default(), LINEAGE, None)
-        .await
-        .unwrap_err()
-        .to_string();
+    let error =
+        raftery_export::Archive::connect_from_file(missing, &MongodbTls::default(), LINEAGE)
+            .await
+            .unwrap_err()
+            .to_string();
     assert!(error.contains("/nonexistent/uri"), "{error}");
 }
 
@@ -385,6 +386,7 @@ impl FakeSource {
     }
 }
 
+#[async_trait::async_trait]
 impl BatchSource for FakeSource {
     async fn next_batches(&self, max: usize) -> Result<Batches, ReadError> {
         loop {
@@ -471,7 +473,7 @@ impl TestLoop {
             drops_oldest: false,
         };
         change(&mut settings);
-        let (export_loop, status) = ExportLoop::new(settings, source.clone(), leading);
+        let (export_loop, status) = ExportLoop::new(settings, Box::new(source.clone()), leading);
         let task = tokio::spawn(export_loop.run());
         Self {
             source,
@@ -534,7 +536,6 @@ async fn killing_the_server_during_the_export_loses_nothing() {
     export.until_exported(3_999).await;
     let status = export.status.borrow().clone();
     assert_eq!((status.last_error, status.pending), (None, 0));
-    assert!(status.last_success_unix_ms.is_some());
     assert_stored_once(&server, 4_000).await;
 }
 

@@ -81,6 +81,23 @@ pub fn parent_dir(path: &Path) -> &Path {
     }
 }
 
+/// Turns the error `NotFound` into `None`.
+pub fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns true if the disk is full, or a quota is used up.
+#[must_use]
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
 /// Returns true if `dir` is known not to exist.
 pub fn is_dir_missing(fs: &impl Fs, dir: &Path) -> bool {
     dir.parent().is_some()

@@ -18,8 +18,8 @@ mod settings_file;
 pub mod small;
 
 pub use fs::{
-    Fs, FsFile, UNKNOWN_FREE_BYTES, is_dir_missing, is_sector_error, parent_dir, path_error,
-    sector_error,
+    Fs, FsFile, UNKNOWN_FREE_BYTES, is_dir_missing, is_disk_full, is_sector_error, parent_dir,
+    path_error, sector_error, unless_missing,
 };
 pub use mem::{CrashOutcome, MemFile, MemFs, Piece};
 #[cfg(target_os = "linux")]

@@ -18,7 +18,7 @@ use std::path::Path;
 use crc32c::crc32c;
 
 use crate::le::{u32_at, u64_at};
-use crate::{Fs, FsFile, parent_dir, path_error};
+use crate::{Fs, FsFile, parent_dir, path_error, unless_missing};
 
 const SLOT_HEADER_BYTES: usize = 16;
 /// The size of a slot in bytes is a multiple of this.
@@ -76,11 +76,7 @@ fn write_file<F: Fs>(fs: &F, path: &Path, contents: &[u8]) -> io::Result<()> {
     // Write every byte: blocks that are only reserved may need more disk space when they are used.
     bytes.resize(2 * size, 0);
     let new = path.with_extension("new");
-    match fs.remove_file(&new) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
+    unless_missing(fs.remove_file(&new))?;
     let file = fs.create(&new)?;
     file.write_at(0, &bytes)?;
     file.sync_data()?;
@@ -90,10 +86,8 @@ fn write_file<F: Fs>(fs: &F, path: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 fn read_file<F: Fs>(fs: &F, path: &Path) -> io::Result<Option<(F::File, Vec<u8>)>> {
-    let file = match fs.open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+    let Some(file) = unless_missing(fs.open(path))? else {
+        return Ok(None);
     };
     let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
     let mut bytes = vec![0; size];

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use raftery_etcd_file::{EtcdFile, FileError, Record};
+use raftery_etcd_file::{Buckets, EtcdFile, FileError, Record};
 use raftery_state::{Growth, MemoryLimit, StoredMemory};
 use raftery_store::IndexForecast;
 

@@ -1,8 +1,6 @@
 //! The limits of an import that etcd doesn't have. Backups and migrations check them while etcd still runs.
 
-use std::fmt;
-
-use raftery_etcd_file::{EtcdFile, FileError, Record};
+use raftery_etcd_file::{Buckets, EtcdFile, FileError, Record};
 use raftery_proto::imports::Users;
 
 /// The largest key with its value. With it, a step still fits into one entry of the log.
@@ -21,7 +19,10 @@ const KEY_BYTES_SHOWN_MAX: usize = 256;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Obstacle {
     /// A write exceeds [`RECORD_BYTES_MAX`].
-    #[error(fmt = describe_large_write)]
+    #[error(
+        "the key \"{key}\" with its value has {bytes} bytes at revision {revision}, but the limit is 11 MiB. Delete or \
+         shrink it in etcd, and then run `etcdctl compact --physical` with the newest revision"
+    )]
     LargeWrite {
         /// The escaped start of the key.
         key: String,
@@ -134,19 +135,6 @@ impl Obstacle {
         };
         Some(key)
     }
-}
-
-pub(crate) fn describe_large_write(
-    key: &str,
-    revision: impl fmt::Display,
-    bytes: impl fmt::Display,
-    f: &mut fmt::Formatter<'_>,
-) -> fmt::Result {
-    write!(
-        f,
-        "the key \"{key}\" with its value has {bytes} bytes at revision {revision}, but the limit is 11 MiB. Delete or \
-         shrink it in etcd, and then run `etcdctl compact --physical` with the newest revision"
-    )
 }
 
 /// The error of a command whose import has finished with `exceeds_quota`.

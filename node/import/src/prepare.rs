@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use raftery_etcd_file::{DataDir, EtcdFile, EtcdMembers, FileError, Record};
+use raftery_etcd_file::{Buckets, DataDir, EtcdFile, EtcdMembers, FileError, Record};
 use raftery_proto::imports as pb;
 use raftery_state::{Growth, MemoryNeed};
 
 use crate::batches::RECORD_OVERHEAD_BYTES;
 use crate::memory::{FitError, ImportMemory, room};
-use crate::obstacles::{LEASES_MAX, Obstacle, describe_large_write};
+use crate::obstacles::{LEASES_MAX, Obstacle};
 use crate::packed::{UnpackError, Unpacker};
 use crate::source::{Description, Ending, RecordSource, Stopped, Tally, stage_id};
 use crate::users;
@@ -74,15 +74,8 @@ pub enum PrepareError {
     )]
     NoChecksum,
     /// A write exceeds the largest request.
-    #[error(fmt = describe_large_write)]
-    TooLarge {
-        /// The escaped start of the key.
-        key: String,
-        /// The revision of the write.
-        revision: i64,
-        /// The size of its key and value.
-        bytes: usize,
-    },
+    #[error(transparent)]
+    TooLarge(Obstacle),
     /// The file has more leases than a cluster may have.
     #[error("it has more than {LEASES_MAX} leases; revoke some in etcd first")]
     TooManyLeases,
@@ -148,18 +141,6 @@ impl Prepared {
     ) -> Result<Self, PrepareError> {
         let (file, members) = dir.open()?;
         Self::check(file, Some(members), options, on_progress)
-    }
-
-    /// Like [`Prepared::open`], for a snapshot that is open already.
-    ///
-    /// # Errors
-    /// See [`PrepareError`].
-    pub fn from_file(
-        file: EtcdFile,
-        options: Options,
-        on_progress: impl FnMut(u64, u64),
-    ) -> Result<Self, PrepareError> {
-        Self::check(file, None, options, on_progress)
     }
 
     /// Returns true if a restore has written the file with a bumped revision, and no cluster has served it since.
@@ -354,12 +335,8 @@ fn describe(
     for record in file.records() {
         let record = record?;
         let revision = record.revision;
-        if let Some(Obstacle::LargeWrite { key, bytes, .. }) = Obstacle::of_record(&record) {
-            return Err(PrepareError::TooLarge {
-                key,
-                revision,
-                bytes,
-            });
+        if let Some(large @ Obstacle::LargeWrite { .. }) = Obstacle::of_record(&record) {
+            return Err(PrepareError::TooLarge(large));
         }
         let position = Some((revision, record.sub));
         if revision < 1 || std::mem::replace(&mut last, position) == position {

@@ -1,6 +1,5 @@
 //! The log entry that the leader proposes for each window, and the hash chain over all of them.
 
-use std::fmt;
 use std::sync::Arc;
 
 use raftery_behaviour::{Observation, Rules, Scoring, Verdict, Window};
@@ -40,7 +39,9 @@ impl LedgerBatch {
 
 /// A SHA-256 hash over a batch and all batches before it. Two members with the same hash at the
 /// same index have the same history up to there. Printed as 64 hexadecimal digits, also in JSON.
-#[derive(Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, derive_more::Display, derive_more::Debug)]
+#[debug("{self}")]
+#[display("{}", hex::encode(_0))]
 pub struct ChainHash([u8; 32]);
 
 impl ChainHash {
@@ -59,18 +60,6 @@ impl ChainHash {
             .chain_update(batch)
             .finalize();
         Self(hash.into())
-    }
-}
-
-impl fmt::Display for ChainHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
-    }
-}
-
-impl fmt::Debug for ChainHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -185,7 +185,7 @@ impl Ledger {
 
     /// Forgets the score of a member that left the cluster. Batches with verdicts on it remain.
     pub fn remove_member(&mut self, member: MemberId) {
-        self.standings.remove(member);
+        self.standings.0.remove(&member);
     }
 
     /// Returns the export cursor: the Raft index of the last exported batch, or 0.
@@ -204,12 +204,6 @@ impl Ledger {
     #[must_use]
     pub fn last_window(&self) -> Option<(u64, Window)> {
         self.last_window
-    }
-
-    /// Returns the hash over all batches so far.
-    #[must_use]
-    pub fn chain(&self) -> ChainHash {
-        self.chain
     }
 
     /// Returns the number of retained batches that are not exported yet.
@@ -283,13 +277,13 @@ impl Ledger {
 
     /// Returns the score of each member that was judged, by member ID.
     pub fn scores(&self) -> impl Iterator<Item = (MemberId, Score)> {
-        self.standings.scores()
+        self.standings.0.iter().map(|(id, it)| (*id, it.score))
     }
 
     /// Returns score and last verdict of a member, or `None` if it was never judged.
     #[must_use]
     pub fn standing(&self, member: MemberId) -> Option<&MemberStanding> {
-        self.standings.get(member)
+        self.standings.0.get(&member)
     }
 
     /// Returns the last verdict on a member, or `None` if it was never judged.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use raftery_fs::{Fs, FsFile};
+use raftery_fs::{Fs, FsFile, parent_dir, unless_missing};
 
 use crate::error::ConvertError;
 
@@ -32,7 +32,7 @@ pub(crate) fn replace<F: Fs>(fs: &F, path: &Path, bytes: &[u8]) -> Result<(), Co
         let _ = fs.remove_file(&temporary);
         return Err(ConvertError::io("replace", path)(error));
     }
-    sync_dir(fs, parent(path))
+    sync_dir(fs, parent_dir(path))
 }
 
 /// Removes what an interrupted [`replace`] has left in `dir`, and makes the other names durable.
@@ -55,16 +55,4 @@ pub(crate) fn list<F: Fs>(fs: &F, dir: &Path) -> Result<Option<Vec<String>>, Con
         names.sort_unstable();
         names
     }))
-}
-
-pub(crate) fn parent(path: &Path) -> &Path {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
-}
-
-fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }

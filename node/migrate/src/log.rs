@@ -4,7 +4,7 @@ mod view;
 
 use std::path::{Path, PathBuf};
 
-use raftery_fs::{Fs, FsFile};
+use raftery_fs::{Fs, FsFile, parent_dir};
 use raftery_wal::{LogContents, Wal, WalError, WalOptions};
 use tracing::warn;
 
@@ -82,7 +82,7 @@ impl<F: Fs + Clone> OldLog<F> {
 
 /// Deletes old logs that a converted one has replaced.
 pub(crate) fn remove_converted<F: Fs>(fs: &F, dir: &Path) -> Result<(), ConvertError> {
-    let parent = files::parent(dir);
+    let parent = parent_dir(dir);
     let prefix = format!("wal.{CONVERTED}-");
     for name in files::list(fs, parent)?.unwrap_or_default() {
         if !name.starts_with(&prefix) {

@@ -125,7 +125,6 @@ impl Silence {
     }
 }
 
-/// A leadership transfer in progress.
 #[derive(Debug)]
 pub(crate) struct LeadershipTransfer {
     pub(crate) to: MemberId,

@@ -1,6 +1,5 @@
 //! Identifiers and log entries.
 
-use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,19 +9,10 @@ macro_rules! u64_newtype {
     ($(#[$attribute:meta])* $name:ident, $fmt:literal) => {
         $(#[$attribute])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+        #[derive(derive_more::Debug, derive_more::Display)]
+        #[debug("{self}")]
+        #[display($fmt, self.0)]
         pub struct $name(pub u64);
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, $fmt, self.0)
-            }
-        }
-
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Display::fmt(self, f)
-            }
-        }
     };
 }
 
@@ -90,7 +80,20 @@ impl std::ops::Add<Duration> for Instant {
 }
 
 /// Index and term of an entry. Entries with the same `LogId` are identical, in any log.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    derive_more::Display,
+    derive_more::Debug,
+)]
+#[debug("{self}")]
+#[display("{index}@{term}")]
 pub struct LogId {
     /// Term of the leader that created the entry. Comparisons look at the term first, as voters do
     /// (Ongaro's thesis, §3.6.1).
@@ -105,18 +108,6 @@ impl LogId {
         term: Term(u64::MAX),
         index: LogIndex(u64::MAX),
     };
-}
-
-impl fmt::Display for LogId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.index, self.term)
-    }
-}
-
-impl fmt::Debug for LogId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }
 
 /// The small state that must survive a crash besides the log entries (Ongaro's thesis, §3.8). Raft

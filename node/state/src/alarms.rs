@@ -7,7 +7,6 @@
 //! | CORRUPT | until a client ends it | all members refuse all writes |
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use raftery_raft::MemberId;
 use serde::{Deserialize, Serialize};
@@ -15,23 +14,17 @@ use serde::{Deserialize, Serialize};
 /// The most raised alarms. Further ones aren't recorded. etcd has no limit.
 const RAISED_ALARMS_MAX: usize = 64;
 
-/// The kind of an alarm.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+/// The kind of an alarm. It is displayed with etcd's name.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, derive_more::Display,
+)]
 pub enum AlarmKind {
     /// Space for more data is lacking.
+    #[display("NOSPACE")]
     NoSpace,
     /// Members have different data.
+    #[display("CORRUPT")]
     Corrupt,
-}
-
-impl fmt::Display for AlarmKind {
-    /// Writes etcd's name of the alarm.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NoSpace => "NOSPACE",
-            Self::Corrupt => "CORRUPT",
-        })
-    }
 }
 
 /// An alarm.

@@ -126,16 +126,13 @@ impl ClusterState {
         let rest = self.encode_without_quotas()?;
         let mut bytes = Vec::new();
         if let urls @ [_, ..] = self.source_urls() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_SOURCE_URLS, urls), bytes)
-                .map_err(CommandError::Command)?;
+            bytes = postcard::to_extend(&(LAYOUT_WITH_SOURCE_URLS, urls), bytes)?;
         }
         if let at @ Some(_) = self.adopted_at() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), bytes)
-                .map_err(CommandError::Command)?;
+            bytes = postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), bytes)?;
         }
         if !self.quota_rules.is_empty() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_QUOTAS, &self.quota_rules), bytes)
-                .map_err(CommandError::Command)?;
+            bytes = postcard::to_extend(&(LAYOUT_WITH_QUOTAS, &self.quota_rules), bytes)?;
         }
         if bytes.is_empty() {
             return Ok(rest);
@@ -159,7 +156,7 @@ impl ClusterState {
         } else {
             postcard::to_extend(self, vec![LAYOUT])
         };
-        Ok(bytes.map_err(CommandError::Command)?.into())
+        Ok(bytes?.into())
     }
 
     /// Decodes a state.
@@ -168,15 +165,15 @@ impl ClusterState {
     /// If a newer build wrote the state.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         let (source_urls, bytes) = match bytes.strip_prefix(&[LAYOUT_WITH_SOURCE_URLS]) {
-            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            Some(fields) => postcard::take_from_bytes(fields)?,
             None => (Vec::new(), bytes),
         };
         let (adopted_at, bytes) = match bytes.strip_prefix(&[LAYOUT_WITH_ADOPTION]) {
-            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            Some(fields) => postcard::take_from_bytes(fields)?,
             None => (None, bytes),
         };
         let (quota_rules, rest) = match bytes.strip_prefix(&[LAYOUT_WITH_QUOTAS]) {
-            Some(fields) => postcard::take_from_bytes(fields).map_err(CommandError::Command)?,
+            Some(fields) => postcard::take_from_bytes(fields)?,
             None => (QuotaRules::default(), bytes),
         };
         let mut state = Self::decode_without_quotas(rest)?;
@@ -193,13 +190,11 @@ impl ClusterState {
         match bytes.split_first() {
             Some((&LAYOUT, fields)) => postcard::from_bytes(fields).map_err(CommandError::Command),
             Some((&LAYOUT_WITH_ORIGIN, fields)) => {
-                let (state, origin) =
-                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                let (state, origin) = postcard::from_bytes(fields)?;
                 Ok(Self { origin, ..state })
             }
             Some((&LAYOUT_WITH_USERS, fields)) => {
-                let (state, origin, auth) =
-                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                let (state, origin, auth) = postcard::from_bytes(fields)?;
                 Ok(Self {
                     origin,
                     auth,
@@ -208,7 +203,7 @@ impl ClusterState {
             }
             Some((&LAYOUT_WITH_MOVE, fields)) => {
                 let (state, mut origin, auth, live_move): (Self, Origin, _, _) =
-                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                    postcard::from_bytes(fields)?;
                 origin.import.get_or_insert_default().live_move = Some(live_move);
                 Ok(Self {
                     origin,
@@ -217,8 +212,7 @@ impl ClusterState {
                 })
             }
             Some((&LAYOUT_WITH_LEADERSHIPS, fields)) => {
-                let (fields, exit_grant) =
-                    postcard::from_bytes(fields).map_err(CommandError::Command)?;
+                let (fields, exit_grant) = postcard::from_bytes(fields)?;
                 let (state, mut origin, auth, live_move, leaderships): (Self, Origin, _, _, _) =
                     fields;
                 if let Some(import) = &mut origin.import {
@@ -596,7 +590,7 @@ impl Change {
         match bytes.split_first() {
             Some((&COMMAND_KIND, data)) => Ok(Self::Command(command::decode(data)?)),
             Some((&MEMBERSHIP_KIND, data)) => {
-                let change = postcard::from_bytes(data).map_err(CommandError::Command)?;
+                let change = postcard::from_bytes(data)?;
                 Ok(Self::Membership(change))
             }
             other => Err(CommandError::Layout(other.map(|(kind, _)| *kind))),

@@ -17,12 +17,12 @@
 //! that doesn't support the present version, or [`ClusterVersion::OLDEST_PEER`]: the first entry of an unknown kind
 //! would make that node exit anyway.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// A cluster version: says which log entries, peer messages and scoring rules are in use.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u32);
 
@@ -56,11 +56,5 @@ impl ClusterVersion {
 impl Default for ClusterVersion {
     fn default() -> Self {
         Self::FIRST
-    }
-}
-
-impl fmt::Display for ClusterVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

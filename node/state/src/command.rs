@@ -18,6 +18,7 @@
 
 use bytes::Bytes;
 use raftery_behaviour::Scoring;
+use raftery_fs::le::u64_at;
 use raftery_ledger::LedgerBatch;
 use raftery_raft::MemberId;
 use raftery_store::{AnswerOptions, RequestError, StoreError, WriteOp, WriteResult};
@@ -506,9 +507,9 @@ pub fn encode_as(
     header.extend_from_slice(&waiter.request.to_le_bytes());
     header.push(command.clock_use() as u8);
     if let Some(login) = login {
-        header = postcard::to_extend(login, header).map_err(CommandError::Command)?;
+        header = postcard::to_extend(login, header)?;
     }
-    let all = postcard::to_extend(command, header).map_err(CommandError::Command)?;
+    let all = postcard::to_extend(command, header)?;
     Ok(all.into())
 }
 
@@ -521,16 +522,10 @@ pub fn decode_client_request_id(data: &[u8]) -> Result<ClientRequestId, CommandE
     if !matches!(data.first(), Some(&(LAYOUT_VERSION | LAYOUT_WITH_LOGIN))) {
         return Err(layout());
     }
-    let number = |at: usize| -> Result<u64, CommandError> {
-        let bytes = data
-            .get(at..at + 8)
-            .and_then(|b| b.try_into().ok())
-            .ok_or_else(layout)?;
-        Ok(u64::from_le_bytes(bytes))
-    };
+    let header = data.get(..CLOCK_USE_AT).ok_or_else(layout)?;
     Ok(ClientRequestId {
-        origin: MemberId(number(1)?),
-        request: number(9)?,
+        origin: MemberId(u64_at(header, 1)),
+        request: u64_at(header, 9),
     })
 }
 
@@ -613,10 +608,10 @@ pub fn decode_with_login(data: &[u8]) -> Result<(Login, Command), CommandError> 
         .split_at_checked(HEADER_BYTES)
         .ok_or(CommandError::Layout(Some(LAYOUT_VERSION)))?;
     let (login, command) = match header[0] {
-        LAYOUT_WITH_LOGIN => postcard::take_from_bytes(rest).map_err(CommandError::Command)?,
+        LAYOUT_WITH_LOGIN => postcard::take_from_bytes(rest)?,
         _ => (Login::Anonymous, rest),
     };
-    let command: Command = postcard::from_bytes(command).map_err(CommandError::Command)?;
+    let command: Command = postcard::from_bytes(command)?;
     let clock_use = header[CLOCK_USE_AT];
     if clock_use != command.clock_use() as u8 {
         return Err(CommandError::Layout(Some(clock_use)));

@@ -23,7 +23,7 @@ pub enum CommandError {
     #[error(
         "log entry holds an unknown or damaged command; upgrade this node if a newer version wrote it"
     )]
-    Command(#[source] postcard::Error),
+    Command(#[from] postcard::Error),
     /// This node doesn't support the cluster version.
     #[error(
         "cluster version is {version}, but this node supports at most {supported}; upgrade this node"

@@ -28,7 +28,8 @@ pub struct QuotaRule {
 }
 
 /// Valid rules without duplicates, in the order of their names. Clones share them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Deref)]
+#[deref(forward)]
 pub struct QuotaRules(Arc<Vec<QuotaRule>>);
 
 /// A change of the rules.
@@ -128,14 +129,6 @@ impl QuotaRules {
             QuotaChange::Replace(all) => rules.clone_from(all),
         }
         Self::new(rules)
-    }
-}
-
-impl std::ops::Deref for QuotaRules {
-    type Target = [QuotaRule];
-
-    fn deref(&self) -> &[QuotaRule] {
-        &self.0
     }
 }
 

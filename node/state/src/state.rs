@@ -54,14 +54,7 @@ impl StateError {
     /// retried.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
-        match self {
-            Self::Store(error) => error.is_out_of_space(),
-            Self::Command(_)
-            | Self::NoBlock(_)
-            | Self::Block(_)
-            | Self::NoStage(_)
-            | Self::Stopped => false,
-        }
+        matches!(self, Self::Store(error) if error.is_out_of_space())
     }
 
     /// Returns true if the store's durable data is damaged. The failed operation has changed nothing then.

@@ -59,13 +59,9 @@ pub(crate) struct AnswerSize {
 
 impl AnswerSize {
     pub(crate) fn new(answering: AnswerOptions) -> Self {
-        let AnswerOptions {
-            is_awaited,
-            bytes_max,
-        } = answering;
         Self {
-            is_awaited,
-            bytes_max,
+            is_awaited: answering.is_awaited,
+            bytes_max: answering.bytes_max,
             bytes: 0,
         }
     }
@@ -86,6 +82,14 @@ impl AnswerSize {
 /// Returns the size of a key-value pair in an answer.
 pub(crate) fn pair_bytes(key: &[u8], seen: VisibleWrite<'_>) -> u64 {
     PAIR_OVERHEAD_BYTES + key.len() as u64 + u64::from(seen.write.value_bytes())
+}
+
+/// Like [`pair_bytes`], without the value if `op` asks only for keys.
+pub(crate) fn answered_bytes(op: &RangeOp, key: &[u8], seen: VisibleWrite<'_>) -> u64 {
+    match op.keys_only {
+        true => PAIR_OVERHEAD_BYTES + key.len() as u64,
+        false => pair_bytes(key, seen),
+    }
 }
 
 /// Like [`pair_bytes`], for a pair that has been read.
@@ -296,11 +300,7 @@ impl<'a> Scan<'a> {
     fn of_range(op: &'a RangeOp, with_values: bool) -> Self {
         Self {
             range: &op.range,
-            revision: if op.revision > 0 {
-                op.revision
-            } else {
-                i64::MAX
-            },
+            revision: op.revision_or(i64::MAX),
             reads_values: !op.count_only && (with_values || op.sort_target == SortTarget::Value),
             // An earlier delete of the transaction could bring larger values within the limit.
             pairs_max: if op.sort_target == SortTarget::Value {

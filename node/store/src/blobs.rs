@@ -2,7 +2,6 @@
 //! revision log next to the records of keys.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use bytes::Bytes;
 use raftery_fs::Fs;
@@ -24,26 +23,16 @@ pub struct Blob<'a> {
 }
 
 /// A handle to read the data of a [`Blob`]. It remains valid after the blob was dropped.
+#[derive(derive_more::Debug)]
+#[debug("BlobHandle({})", u64::from_be_bytes(*key))]
 #[must_use = "it must be read"]
 pub struct BlobHandle<F: Fs> {
-    key: [u8; 8],
-    kept: RecordRef,
-    reader: RecordReader<F>,
-}
-
-impl<F: Fs> fmt::Debug for BlobHandle<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BlobHandle")
-            .field("number", &u64::from_be_bytes(self.key))
-            .finish_non_exhaustive()
-    }
+    pub(crate) key: [u8; 8],
+    pub(crate) kept: RecordRef,
+    pub(crate) reader: RecordReader<F>,
 }
 
 impl<F: Fs> BlobHandle<F> {
-    pub(crate) fn new(key: [u8; 8], kept: RecordRef, reader: RecordReader<F>) -> Self {
-        Self { key, kept, reader }
-    }
-
     /// Reads the blob's data.
     ///
     /// # Errors
@@ -75,11 +64,8 @@ pub(crate) fn blob_record<'a>(key: &'a [u8; 8], bytes: &'a [u8]) -> Record<'a> {
             sub: 0,
         },
         put: Some(Put {
-            create_revision: 0,
-            version: 0,
-            lease: 0,
             value: bytes,
-            plain_bytes: None,
+            ..Put::default()
         }),
     }
 }

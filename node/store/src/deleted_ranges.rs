@@ -5,7 +5,6 @@ use bytes::Bytes;
 
 use crate::key_range::{KeyRange, key_after};
 
-/// The end of a range.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum End {
     Before(Bytes),

@@ -169,13 +169,7 @@ impl StoreIoError {
     /// Returns true if the disk was full. The operation changed nothing and can be retried.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
-        match self {
-            Self::Io { cause, .. } => matches!(
-                cause.kind(),
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-            ),
-            _ => false,
-        }
+        matches!(self, Self::Io { cause, .. } if raftery_fs::is_disk_full(cause))
     }
 
     pub(crate) fn io(

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use raftery_fs::Fs;
 
-use crate::answer::{PAIR_OVERHEAD_BYTES, pair_bytes};
+use crate::answer::answered_bytes;
 use crate::key_range::KeyRange;
 use crate::op::{RangeOp, TxnOp, TxnRequestOp, WriteOp};
 use crate::store::Store;
@@ -48,11 +48,7 @@ impl<'a> RangeEstimate<'a> {
         visits_max: usize,
     ) -> Option<u64> {
         let op = self.op;
-        let revision = if op.revision > 0 {
-            op.revision
-        } else {
-            current_revision
-        };
+        let revision = op.revision_or(current_revision);
         let range = self.rest.take().unwrap_or_else(|| op.range.clone());
         let mut last = None;
         for (visits, (key, history)) in store.index.candidates(&range, revision).enumerate() {
@@ -73,10 +69,7 @@ impl<'a> RangeEstimate<'a> {
             if !op.includes_mod_revision(seen.write.revision().main) {
                 continue;
             }
-            let bytes = match op.keys_only {
-                true => PAIR_OVERHEAD_BYTES + key.len() as u64,
-                false => pair_bytes(key, seen),
-            };
+            let bytes = answered_bytes(op, key, seen);
             self.bytes += bytes;
             self.largest_pair = self.largest_pair.max(bytes);
         }
@@ -158,11 +151,7 @@ impl<F: Fs> Store<F> {
     /// Returns the maximum size of a range's answer while `current_revision` is the newest
     /// revision.
     pub(crate) fn range_bytes_at(&self, op: &RangeOp, current_revision: i64) -> u64 {
-        let mut estimate = RangeEstimate::new(op);
-        loop {
-            if let Some(bytes) = estimate.step_at(self, current_revision, usize::MAX) {
-                return bytes;
-            }
-        }
+        let bytes = RangeEstimate::new(op).step_at(self, current_revision, usize::MAX);
+        bytes.expect("a step without a limit visits all keys")
     }
 }

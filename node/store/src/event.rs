@@ -13,6 +13,7 @@ use crate::event_search::EventSearch;
 use crate::history::RecordRef;
 use crate::key::Key;
 use crate::log::{RecordReader, read_ahead, share_reads};
+use crate::range::pair;
 use crate::record::Revision;
 use crate::result::KeyValue;
 use crate::store::Store;
@@ -291,13 +292,11 @@ impl<F: Fs> LocatedEvent<F> {
 impl<F: Fs> LocatedRecord<F> {
     fn read(&self, key: &[u8]) -> Result<KeyValue, StoreIoError> {
         let record = self.reader.read(key, &self.write)?;
-        Ok(KeyValue {
-            key: record.key,
-            create_revision: record.attributes.create_revision,
-            mod_revision: self.write.revision().main,
-            version: record.attributes.version,
-            value: record.value,
-            lease: record.attributes.lease,
-        })
+        Ok(pair(
+            record.key,
+            &self.write,
+            record.attributes,
+            record.value,
+        ))
     }
 }

@@ -73,26 +73,6 @@ pub(crate) fn delete_other_segments<F: Fs>(
     fs.sync_dir(dir).map_err(StoreIoError::sync(dir))
 }
 
-/// Deletes all outlines of the store in `root`, so that opening it verifies every byte.
-///
-/// # Errors
-/// The file system's errors.
-pub fn distrust_store<F: Fs>(fs: &F, root: &Path) -> Result<(), StoreIoError> {
-    if is_dir_missing(fs, root) {
-        return Ok(());
-    }
-    for epoch in list(fs, root)?.iter().filter_map(|name| epoch_of(name)) {
-        let dir = epoch_dir(root, epoch);
-        for name in list(fs, &dir)?
-            .iter()
-            .filter(|name| outline::segment_of(name).is_some())
-        {
-            remove_file(fs, &dir.join(name))?;
-        }
-    }
-    Ok(())
-}
-
 /// Durably deletes the directories of all epochs except `epoch`. Each received snapshot is an epoch
 /// of its own, so the others are incomplete snapshots and states that a snapshot has replaced.
 /// A stage stays. Returns the highest epoch found.

@@ -90,11 +90,7 @@ impl<'a, F: Fs> Foresight<'a, F> {
         for op in success.chain(op.failure.iter().filter(|_| holds != Some(true))) {
             match op {
                 TxnRequestOp::Range(op) if self.is_awaited && !op.count_only => {
-                    let revision = if op.revision > 0 {
-                        op.revision
-                    } else {
-                        self.store.revision()
-                    };
+                    let revision = op.revision_or(self.store.revision());
                     (self.search).look_at(
                         &op.range,
                         revision,

@@ -86,17 +86,8 @@ impl<F: Fs> Store<F> {
     /// the newest revision.
     pub fn hash_kv(&self, revision: i64) -> Result<KvHashScope, StoreError> {
         let (current_revision, compact_revision) = (self.revision(), self.compact_revision());
-        if revision > 0 && revision < compact_revision {
-            return Err(StoreError::Compacted {
-                requested: revision,
-                compact_revision,
-            });
-        }
-        if revision > current_revision {
-            return Err(StoreError::FutureRevision {
-                requested: revision,
-                current_revision,
-            });
+        if revision > 0 {
+            self.check_readable(revision, current_revision)?;
         }
         Ok(KvHashScope {
             requested: revision,
@@ -139,20 +130,12 @@ impl<F: Fs> Store<F> {
                 ..self.hash_kv(scope.requested)?
             };
         }
-        let mut visited = 0;
-        for (key, history) in self
-            .index
-            .keys_after(scope.after.as_ref())
-            .take(KEYS_PER_VISIT_MAX)
-        {
+        for (count, (key, history)) in (1..).zip(self.index.keys_after(scope.after.as_ref())) {
             scope.add_key(history.writes());
-            visited += 1;
-            if visited == KEYS_PER_VISIT_MAX {
+            if count == KEYS_PER_VISIT_MAX {
                 scope.after = Some(key.clone());
+                return Ok(None);
             }
-        }
-        if visited == KEYS_PER_VISIT_MAX {
-            return Ok(None);
         }
         let compacted = std::mem::take(if scope.has_visible_key {
             &mut scope.visible

@@ -92,7 +92,7 @@ impl RecordRef {
 
 /// Metadata of a key's newest write, which puts and compares need. All fields are 0 if that write
 /// is a tombstone.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Attributes {
     pub(crate) create_revision: i64,
     pub(crate) version: i64,
@@ -181,7 +181,6 @@ impl KeyHistory {
         allocated_bytes(capacity * size_of::<RecordRef>())
     }
 
-    /// Returns the attributes of the newest write.
     pub(crate) fn newest_attributes(&self) -> &Attributes {
         match self {
             Self::One(_, newest) | Self::Many(_, newest) => newest,

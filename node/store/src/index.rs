@@ -480,7 +480,6 @@ impl Index {
         changes.flat_map(|change| self.writes_of(change, 0))
     }
 
-    /// Returns the changes of this revision.
     fn changes_at(&self, revision: i64) -> impl Iterator<Item = &Change> {
         let from = self
             .changed

@@ -1,7 +1,6 @@
 //! A key that the index and its list of changes share.
 
 use std::borrow::Borrow;
-use std::fmt;
 use std::ops::Deref;
 
 use triomphe::ThinArc;
@@ -10,7 +9,8 @@ use crate::size_class::allocated_bytes;
 
 /// A reference-counted key. It takes one machine word, because its length is stored with its bytes.
 /// The index has one reference for almost every write that it keeps.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Debug)]
+#[debug("{:?}", &**self)]
 pub(crate) struct Key(ThinArc<(), u8>);
 
 impl Key {
@@ -42,32 +42,6 @@ impl Deref for Key {
 impl Borrow<[u8]> for Key {
     fn borrow(&self) -> &[u8] {
         self
-    }
-}
-
-impl PartialEq for Key {
-    fn eq(&self, other: &Self) -> bool {
-        **self == **other
-    }
-}
-
-impl Eq for Key {}
-
-impl PartialOrd for Key {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Key {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (**self).cmp(&**other)
-    }
-}
-
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&**self, f)
     }
 }
 

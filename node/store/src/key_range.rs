@@ -91,8 +91,5 @@ impl KeyRange {
 
 /// Returns the smallest key that is greater than `key`.
 pub(crate) fn key_after(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    Bytes::from(next)
+    [key, &[0]].concat().into()
 }

@@ -175,7 +175,6 @@ pub use etcd_writes::EtcdWrites;
 pub use event::{Event, HistoryPosition, LocatedEvent, LocatedEvents};
 pub use event_search::EventSearch;
 pub use export::{ExportScope, ExportVisit};
-pub use files::distrust_store;
 pub use hash_kv::{KvHash, KvHashScope, KvHasher};
 pub use import::{ImportedPut, ImportedWrite, WritePosition, logical_bytes_of};
 pub use index::{IndexForecast, IndexMemory};
@@ -188,7 +187,6 @@ pub use op::{
 };
 pub use operation_counts::OperationCounts;
 pub use options::StoreOptions;
-pub use outline::distrust_segment;
 pub use prefix_counters::{CountScope, LiveCount, PrefixCounter};
 pub use range::{ChunkedRange, ColdPairs, RangeChunk, RangeEnd, RangeRead};
 pub use receive::{ReceivedSnapshot, ReplacedFiles, SnapshotReceiver};

@@ -80,7 +80,6 @@ impl<F: Fs> SegmentState<F> {
     }
 }
 
-/// The decoded record of a write.
 pub(crate) struct DecodedRecord {
     pub(crate) key: Bytes,
     pub(crate) value: Bytes,
@@ -462,7 +461,6 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Finishes the current frame.
     pub(crate) fn finish_frame(
         &mut self,
         at: AppliedId,

@@ -3,44 +3,8 @@
 use raftery_fs::Fs;
 
 use crate::key_range::KeyRange;
-use crate::op::{PutOp, RangeOp, TxnRequestOp, WriteOp};
+use crate::op::RangeOp;
 use crate::store::Store;
-
-impl WriteOp {
-    /// Calls `visit` for each put, in both branches of a transaction.
-    pub fn for_each_put(&self, mut visit: impl FnMut(&PutOp)) {
-        self.for_each_write(&mut visit, &mut |_| {});
-    }
-
-    /// Calls `visit` for each range that may be deleted.
-    pub fn for_each_delete(&self, mut visit: impl FnMut(&KeyRange)) {
-        self.for_each_write(&mut |_| {}, &mut visit);
-    }
-
-    fn for_each_write(&self, put: &mut impl FnMut(&PutOp), delete: &mut impl FnMut(&KeyRange)) {
-        match self {
-            Self::Put(op) => put(op),
-            Self::DeleteRange(op) => delete(&op.range),
-            Self::Txn(txn) => visit_branches([&txn.success, &txn.failure], put, delete),
-            Self::Compact { .. } => {}
-        }
-    }
-}
-
-fn visit_branches(
-    branches: [&[TxnRequestOp]; 2],
-    put: &mut impl FnMut(&PutOp),
-    delete: &mut impl FnMut(&KeyRange),
-) {
-    for op in branches.into_iter().flatten() {
-        match op {
-            TxnRequestOp::Put(op) => put(op),
-            TxnRequestOp::DeleteRange(op) => delete(&op.range),
-            TxnRequestOp::Txn(txn) => visit_branches([&txn.success, &txn.failure], put, delete),
-            TxnRequestOp::Range(_) => {}
-        }
-    }
-}
 
 impl<F: Fs> Store<F> {
     /// Returns the number of keys that exist in `range`.

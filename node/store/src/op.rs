@@ -122,10 +122,42 @@ impl WriteOp {
     }
 
     fn has_put(&self, is_wanted: fn(&PutOp) -> bool) -> bool {
+        let mut is_found = false;
+        self.for_each_put(|put| is_found |= is_wanted(put));
+        is_found
+    }
+
+    /// Calls `visit` for each put, in both branches of a transaction.
+    pub fn for_each_put(&self, mut visit: impl FnMut(&PutOp)) {
+        self.for_each_write(&mut visit, &mut |_| {});
+    }
+
+    /// Calls `visit` for each range that may be deleted.
+    pub fn for_each_delete(&self, mut visit: impl FnMut(&KeyRange)) {
+        self.for_each_write(&mut |_| {}, &mut visit);
+    }
+
+    fn for_each_write(&self, put: &mut impl FnMut(&PutOp), delete: &mut impl FnMut(&KeyRange)) {
         match self {
-            Self::Put(put) => is_wanted(put),
-            Self::DeleteRange(_) | Self::Compact { .. } => false,
-            Self::Txn(txn) => txn.has_put(is_wanted),
+            Self::Put(op) => put(op),
+            Self::DeleteRange(op) => delete(&op.range),
+            Self::Txn(txn) => visit_branches([&txn.success, &txn.failure], put, delete),
+            Self::Compact { .. } => {}
+        }
+    }
+}
+
+fn visit_branches(
+    branches: [&[TxnRequestOp]; 2],
+    put: &mut impl FnMut(&PutOp),
+    delete: &mut impl FnMut(&KeyRange),
+) {
+    for op in branches.into_iter().flatten() {
+        match op {
+            TxnRequestOp::Put(op) => put(op),
+            TxnRequestOp::DeleteRange(op) => delete(&op.range),
+            TxnRequestOp::Txn(txn) => visit_branches([&txn.success, &txn.failure], put, delete),
+            TxnRequestOp::Range(_) => {}
         }
     }
 }
@@ -146,15 +178,6 @@ impl TxnOp {
         let branch = |ops: &[TxnRequestOp]| ops.iter().map(added).sum::<u64>();
         branch(&self.success).max(branch(&self.failure))
     }
-
-    fn has_put(&self, is_wanted: fn(&PutOp) -> bool) -> bool {
-        let mut ops = self.success.iter().chain(&self.failure);
-        ops.any(|op| match op {
-            TxnRequestOp::Put(put) => is_wanted(put),
-            TxnRequestOp::Range(_) | TxnRequestOp::DeleteRange(_) => false,
-            TxnRequestOp::Txn(txn) => txn.has_put(is_wanted),
-        })
-    }
 }
 
 impl RangeOp {
@@ -164,7 +187,15 @@ impl RangeOp {
         limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
-    /// Returns true if the answer is in key order.
+    /// Returns the revision to read at, if `newest` is the newest one.
+    pub(crate) fn revision_or(&self, newest: i64) -> i64 {
+        if self.revision > 0 {
+            self.revision
+        } else {
+            newest
+        }
+    }
+
     pub(crate) fn is_in_key_order(&self) -> bool {
         self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descend
     }

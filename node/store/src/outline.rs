@@ -21,7 +21,6 @@ use crc32c::crc32c;
 use raftery_fs::{Fs, FsFile};
 use serde::{Deserialize, Serialize};
 
-use crate::error::StoreIoError;
 use crate::frame::Frame;
 use crate::history::{Attributes, RecordRef};
 use crate::manifest::SealedSegment;
@@ -190,14 +189,6 @@ impl Outline {
             found(&record, line.offset)?;
         }
         Ok(())
-    }
-}
-
-/// Deletes the outline of the segment that `error` reports as damaged. The next start then reads that segment,
-/// and finds the damage.
-pub fn distrust_segment<F: Fs>(fs: &F, error: &StoreIoError) {
-    if let StoreIoError::Damaged { path, .. } = error {
-        remove(fs, path);
     }
 }
 

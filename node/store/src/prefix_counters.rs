@@ -1,6 +1,6 @@
 //! Keeps the live keys and bytes of some prefixes current while keys are written.
 
-use std::ops::{AddAssign, Bound, SubAssign};
+use std::ops::Bound;
 
 use bytes::Bytes;
 
@@ -13,7 +13,9 @@ use crate::key_range::key_after;
 const EMPTY_MAP_BYTES: u64 = 4 << 10;
 
 /// The keys that exist below a prefix.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, derive_more::AddAssign, derive_more::SubAssign,
+)]
 pub struct LiveCount {
     /// The logical size of their newest writes.
     pub bytes: u64,
@@ -278,19 +280,5 @@ impl LiveCount {
             bytes: put.logical_bytes(key),
             keys: 1,
         })
-    }
-}
-
-impl AddAssign for LiveCount {
-    fn add_assign(&mut self, other: Self) {
-        self.bytes += other.bytes;
-        self.keys += other.keys;
-    }
-}
-
-impl SubAssign for LiveCount {
-    fn sub_assign(&mut self, other: Self) {
-        self.bytes -= other.bytes;
-        self.keys -= other.keys;
     }
 }

@@ -11,7 +11,7 @@ pub use self::chunks::{ChunkedRange, RangeChunk, RangeEnd};
 pub use self::cold::ColdPairs;
 pub(crate) use self::cold::ColdSearch;
 use self::count::RangeCount;
-use crate::answer::visits_for;
+use crate::answer::{answered_bytes, visits_for};
 use crate::error::{ReadError, StoreError, StoreIoError};
 use crate::history::{Attributes, RecordRef, VisibleWrite};
 use crate::key::Key;
@@ -29,7 +29,7 @@ const SORTED_VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// A range that is read in several steps, so that writes can proceed between them. All steps read at
 /// the same revision. After each step, the caller can take the pairs that were read.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct RangeRead {
     op: RangeOp,
     /// The newest revision when the read began.
@@ -47,6 +47,9 @@ pub struct RangeRead {
     more: bool,
     /// The next pairs of the answer.
     pairs: Vec<KeyValue>,
+    /// The size of the pairs that a [`ChunkedRange`] has found for its next chunk, and the size that ends a step.
+    pairs_bytes: u64,
+    chunk_bytes: u64,
     /// All pairs after those. `None` if the answer is in key order.
     sorter: Option<Box<Sorter>>,
     is_complete: bool,
@@ -60,9 +63,11 @@ impl RangeRead {
         op: RangeOp,
         current_revision: i64,
     ) -> Result<Self, StoreError> {
+        let revision = op.revision_or(current_revision);
+        store.check_readable(revision, current_revision)?;
         Ok(Self {
             current_revision,
-            revision: store.readable_revision(&op, current_revision)?,
+            revision,
             rest: Some(op.range.clone()),
             sorter: (!op.is_in_key_order()).then(Box::default),
             op,
@@ -73,6 +78,8 @@ impl RangeRead {
             is_complete: false,
             has_fetched: false,
             pairs: Vec::new(),
+            pairs_bytes: 0,
+            chunk_bytes: u64::MAX,
         })
     }
 
@@ -212,6 +219,7 @@ impl RangeRead {
             for (key, history) in store.index.candidates(&range, self.revision) {
                 if let Some(last) = last
                     && (*visits_left == 0
+                        || self.pairs_bytes >= self.chunk_bytes
                         || !self.needs_pairs()
                         || self.sorter.as_ref().is_some_and(|s| s.is_full()))
                 {
@@ -252,6 +260,7 @@ impl RangeRead {
             return Ok(());
         }
         self.found += 1;
+        self.pairs_bytes += answered_bytes(&self.op, key, seen);
         wanted.push((key, seen));
         // Values that are read together share memory, so a few that a limit leaves would keep all of it.
         let may_wait = with_value
@@ -462,20 +471,18 @@ impl<F: Fs> Store<F> {
             || op.includes_create_revision(self.read_attributes(key, seen)?.create_revision))
     }
 
-    fn readable_revision(&self, op: &RangeOp, current_revision: i64) -> Result<i64, StoreError> {
-        if op.revision > current_revision {
+    pub(crate) fn check_readable(
+        &self,
+        requested: i64,
+        current_revision: i64,
+    ) -> Result<(), StoreError> {
+        if requested > current_revision {
             return Err(StoreError::FutureRevision {
-                requested: op.revision,
+                requested,
                 current_revision,
             });
         }
-        let revision = if op.revision <= 0 {
-            current_revision
-        } else {
-            op.revision
-        };
-        self.check_not_compacted(revision)?;
-        Ok(revision)
+        self.check_not_compacted(requested)
     }
 
     fn check_not_compacted(&self, revision: i64) -> Result<(), StoreError> {
@@ -489,7 +496,12 @@ impl<F: Fs> Store<F> {
     }
 }
 
-fn pair(key: Bytes, write: &RecordRef, attributes: Attributes, value: Bytes) -> KeyValue {
+pub(crate) fn pair(
+    key: Bytes,
+    write: &RecordRef,
+    attributes: Attributes,
+    value: Bytes,
+) -> KeyValue {
     KeyValue {
         key,
         create_revision: attributes.create_revision,

@@ -67,7 +67,7 @@ pub(crate) struct Record<'a> {
 }
 
 /// The state of a key after a put.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Put<'a> {
     pub(crate) create_revision: i64,
     pub(crate) version: i64,
@@ -123,13 +123,7 @@ impl<'a> Record<'a> {
     /// Appends the record to `out`, whose length must be a multiple of 8.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        let put = self.put.unwrap_or(Put {
-            create_revision: 0,
-            version: 0,
-            lease: 0,
-            value: &[],
-            plain_bytes: None,
-        });
+        let put = self.put.unwrap_or_default();
         let mut header = [0; RECORD_HEADER_BYTES];
         header[4] = match (self.namespace, self.put) {
             _ if put.plain_bytes.is_some() => KIND_PACKED,

@@ -517,14 +517,9 @@ fn open_next_segment<F: Fs>(
 }
 
 fn overwrite_with_zeros<F: Fs>(torn: &TornTail<F>) -> Result<(), StoreIoError> {
-    let mut at = torn.from;
-    while at < torn.to {
-        let bytes = (torn.to - at).min(ZEROS.len() as u64);
-        torn.segment.write(
-            at,
-            &ZEROS[..usize::try_from(bytes).expect("at most 64 KiB")],
-        )?;
-        at += bytes;
+    for at in (torn.from..torn.to).step_by(ZEROS.len()) {
+        let len = (torn.to - at).min(ZEROS.len() as u64) as usize;
+        torn.segment.write(at, &ZEROS[..len])?;
     }
     torn.segment.sync()
 }

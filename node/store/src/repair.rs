@@ -108,13 +108,7 @@ pub(crate) fn read_live<F: Fs>(
     let LiveWrite { key, write, .. } = live;
     let mut bytes = Vec::new();
     if write.is_tombstone() {
-        let tombstone = Record {
-            namespace: live.namespace,
-            key,
-            revision: write.revision(),
-            put: None,
-        };
-        tombstone.encode(&mut bytes);
+        Record::tombstone(key, write.revision()).encode(&mut bytes);
         return Ok(Some(bytes));
     }
     bytes.resize(write.record_bytes(key) as usize, 0);

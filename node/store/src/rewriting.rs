@@ -254,15 +254,11 @@ impl<F: Fs> Log<F> {
         let output = &mut work.output;
         output.slot = output.segment.as_ref().map(|segment| {
             self.table.add(SegmentState {
-                segment: Arc::clone(segment),
                 bytes: output.bytes,
                 record_bytes: output.record_bytes,
-                live_bytes: 0,
                 orphan_bytes: output.orphan_bytes,
                 orphans_until: output.orphans_until,
-                superseded_from: i64::MAX,
-                wants_outline: true,
-                finding: None,
+                ..SegmentState::new(Arc::clone(segment))
             })
         });
         let old: Vec<Slot> = work.inputs.iter().map(|input| input.slot).collect();

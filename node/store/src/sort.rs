@@ -24,7 +24,7 @@ pub(crate) const RUN_READ_VISITS: usize = RUN_BYTES_MAX.div_ceil(64 << 10) as us
 const SORTED_AT_ONCE_MAX: usize = if cfg!(test) { 2 } else { 1_000 };
 
 /// The pairs of an answer that isn't in key order.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Sorter {
     /// The pairs that were found last, with the index's references to their keys.
     found: Vec<(Key, KeyValue)>,

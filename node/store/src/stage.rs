@@ -6,7 +6,6 @@
 
 mod segment_writer;
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -55,6 +54,8 @@ pub struct StageDir<F: Fs> {
 }
 
 /// An open stage, with the index of its writes.
+#[derive(derive_more::Debug)]
+#[debug("{summary:?}")]
 pub struct Stage<F: Fs> {
     dir: StageDir<F>,
     summary: StageSummary,
@@ -151,12 +152,6 @@ impl<F: Fs> StageDir<F> {
             writer: None,
             unsynced: Vec::new(),
         })
-    }
-}
-
-impl<F: Fs> fmt::Debug for Stage<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.summary.fmt(f)
     }
 }
 

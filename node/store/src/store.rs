@@ -1,6 +1,5 @@
 //! The store: its state, and how that becomes durable.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +12,7 @@ use crate::error::StoreIoError;
 use crate::files;
 use crate::index::{Index, IndexMemory};
 use crate::log::Log;
-use crate::manifest::{Manifest, ManifestFile};
+use crate::manifest::{MANIFEST_FILE_NAME, Manifest, ManifestFile};
 use crate::operation_counts::OperationCounts;
 use crate::options::StoreOptions;
 use crate::recovery::{self, LoadedStore};
@@ -41,6 +40,8 @@ pub struct Opened {
 /// All keys with their history since the compact revision.
 ///
 /// The index is in memory, the values are in the revision log; see the crate's documentation.
+#[derive(derive_more::Debug)]
+#[debug("Store at revision {}, entry {}", self.revision(), self.applied())]
 pub struct Store<F: Fs> {
     pub(crate) options: StoreOptions,
     pub(crate) index: Index,
@@ -54,16 +55,6 @@ pub struct Store<F: Fs> {
     /// See [`Store::set_log_base`].
     pub(crate) log_base: Option<u64>,
     pub(crate) repaired_segments: u64,
-}
-
-impl<F: Fs> fmt::Debug for Store<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store")
-            .field("revision", &self.revision())
-            .field("compact_revision", &self.compact_revision())
-            .field("applied", &self.applied())
-            .finish_non_exhaustive()
-    }
 }
 
 impl<F: Fs> Store<F> {
@@ -244,13 +235,9 @@ impl<F: Fs> Store<F> {
     /// dropped or never existed.
     #[must_use]
     pub fn blob(&self, number: u64) -> Option<BlobHandle<F>> {
-        let kept = self.blobs.get(number)?;
-        let key = blobs::blob_key(number);
-        Some(BlobHandle::new(
-            key,
-            *kept,
-            self.log.record_reader(&key, kept),
-        ))
+        let (key, kept) = (blobs::blob_key(number), *self.blobs.get(number)?);
+        let reader = self.log.record_reader(&key, &kept);
+        Some(BlobHandle { key, kept, reader })
     }
 
     /// Drops all blobs with smaller numbers. Call this only as a result of applying an entry: after
@@ -361,13 +348,7 @@ impl<F: Fs> Store<F> {
 }
 
 fn store_exists<F: Fs>(fs: &F, dir: &Path) -> Result<bool, StoreIoError> {
-    match fs.list(dir) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
-        names => {
-            let names = names.map_err(StoreIoError::io("list", dir, 0))?;
-            Ok(names
-                .iter()
-                .any(|name| name == crate::manifest::MANIFEST_FILE_NAME))
-        }
-    }
+    let names =
+        raftery_fs::unless_missing(fs.list(dir)).map_err(StoreIoError::io("list", dir, 0))?;
+    Ok(names.is_some_and(|names| names.contains(&MANIFEST_FILE_NAME.into())))
 }

@@ -159,17 +159,8 @@ impl<F: Fs> Store<F> {
     /// Checks a range's revision against the state before the transaction. Unlike outside of
     /// transactions, a negative revision counts as compacted.
     fn check_range(&self, op: &RangeOp) -> Result<(), StoreError> {
-        if op.revision > self.revision() {
-            return Err(StoreError::FutureRevision {
-                requested: op.revision,
-                current_revision: self.revision(),
-            });
-        }
-        if op.revision != 0 && op.revision < self.compact_revision() {
-            return Err(StoreError::Compacted {
-                requested: op.revision,
-                compact_revision: self.compact_revision(),
-            });
+        if op.revision != 0 {
+            self.check_readable(op.revision, self.revision())?;
         }
         Ok(())
     }

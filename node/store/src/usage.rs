@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
-use std::ops::AddAssign;
 
 use raftery_fs::Fs;
 
@@ -16,7 +15,7 @@ const SEPARATOR: u8 = b'/';
 pub(crate) const WRITES_PER_VISIT: usize = 16;
 
 /// The space that some keys take. The order of the fields is the order of size.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::AddAssign)]
 pub struct Usage {
     /// Their part of [`Store::logical_bytes`], which includes the history.
     pub total_bytes: u64,
@@ -159,14 +158,5 @@ impl Usage {
             keys: live.is_some().into(),
             versions: writes.len() as u64,
         }
-    }
-}
-
-impl AddAssign for Usage {
-    fn add_assign(&mut self, other: Self) {
-        self.total_bytes += other.total_bytes;
-        self.live_bytes += other.live_bytes;
-        self.keys += other.keys;
-        self.versions += other.versions;
     }
 }

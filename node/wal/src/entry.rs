@@ -20,10 +20,10 @@
 //! An unknown version or kind is an error and is never skipped: a member that skipped a committed
 //! entry would apply another history than its peers.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use raftery_raft::{ConfChange, Entry, LogId, LogIndex, MemberChange, MemberId, Payload, Term};
 
-use raftery_fs::le::{u32_at, u64_at};
+use raftery_fs::le::u64_at;
 
 const ENTRY_VERSION: u8 = 1;
 const ENTRY_HEADER_BYTES: usize = 24;
@@ -161,98 +161,65 @@ pub(crate) fn decode(payload: &[u8]) -> Result<Entry, EntryError> {
         term: Term(u64_at(payload, 8)),
         index: LogIndex(u64_at(payload, 16)),
     };
-    let body = &payload[ENTRY_HEADER_BYTES..];
+    let rest = &mut &payload[ENTRY_HEADER_BYTES..];
     let payload = match kind {
-        KIND_BLANK if body.is_empty() => Payload::Blank,
-        KIND_DATA => Payload::Data(Bytes::copy_from_slice(body)),
-        KIND_INITIAL_MEMBERS => Payload::ConfChange(ConfChange::Bootstrap {
-            members: decode_initial_members(body)?,
-        }),
-        KIND_ADD_LEARNER => {
-            let (id, context) = split_member_id(body)?;
-            let context = Bytes::copy_from_slice(context);
-            Payload::ConfChange(ConfChange::AddLearner { id, context })
-        }
-        KIND_PROMOTE => Payload::ConfChange(ConfChange::Promote {
-            id: decode_member_id(body)?,
-        }),
-        KIND_REMOVE => Payload::ConfChange(ConfChange::Remove {
-            id: decode_member_id(body)?,
-        }),
-        KIND_CHANGE => Payload::ConfChange(ConfChange::Change {
-            changes: decode_changes(body)?,
-        }),
-        KIND_LEAVE_JOINT if body.is_empty() => Payload::ConfChange(ConfChange::LeaveJoint),
-        KIND_BLANK | KIND_LEAVE_JOINT => return Err(EntryError::Malformed),
-        unknown => return Err(EntryError::UnknownKind(unknown)),
+        KIND_BLANK => Some(Payload::Blank),
+        KIND_DATA => Some(Payload::Data(take_all(rest))),
+        _ => take_conf_change(kind, rest)?.map(Payload::ConfChange),
     };
+    let payload = payload
+        .filter(|_| rest.is_empty())
+        .ok_or(EntryError::Malformed)?;
     Ok(Entry { id, payload })
 }
 
-fn split_member_id(body: &[u8]) -> Result<(MemberId, &[u8]), EntryError> {
-    let (_, rest) = body.split_at_checked(8).ok_or(EntryError::Malformed)?;
-    Ok((MemberId(u64_at(body, 0)), rest))
+/// Returns `None` if the change is malformed.
+fn take_conf_change(kind: u8, rest: &mut &[u8]) -> Result<Option<ConfChange>, EntryError> {
+    Ok(match kind {
+        KIND_INITIAL_MEMBERS => take_list(rest, |rest| take_id(rest).zip(take_context(rest)))
+            .map(|members| ConfChange::Bootstrap { members }),
+        KIND_ADD_LEARNER => take_id(rest).map(|id| ConfChange::AddLearner {
+            id,
+            context: take_all(rest),
+        }),
+        KIND_PROMOTE => take_id(rest).map(|id| ConfChange::Promote { id }),
+        KIND_REMOVE => take_id(rest).map(|id| ConfChange::Remove { id }),
+        KIND_CHANGE => take_list(rest, take_change).map(|changes| ConfChange::Change { changes }),
+        KIND_LEAVE_JOINT => Some(ConfChange::LeaveJoint),
+        unknown => return Err(EntryError::UnknownKind(unknown)),
+    })
 }
 
-fn decode_member_id(body: &[u8]) -> Result<MemberId, EntryError> {
-    match split_member_id(body)? {
-        (id, []) => Ok(id),
-        _ => Err(EntryError::Malformed),
-    }
+fn take_change(rest: &mut &[u8]) -> Option<MemberChange> {
+    let (kind, id) = (rest.try_get_u8().ok()?, take_id(rest)?);
+    Some(match kind {
+        CHANGE_ADD_LEARNER => {
+            let context = take_context(rest)?;
+            MemberChange::AddLearner { id, context }
+        }
+        CHANGE_PROMOTE => MemberChange::Promote { id },
+        CHANGE_DEMOTE => MemberChange::Demote { id },
+        CHANGE_REMOVE => MemberChange::Remove { id },
+        _ => return None,
+    })
 }
 
-fn decode_initial_members(body: &[u8]) -> Result<Vec<(MemberId, Bytes)>, EntryError> {
-    let (count, mut rest) = split_length(body)?;
-    let mut members = Vec::new();
-    for _ in 0..count {
-        let (id, behind_id) = split_member_id(rest)?;
-        let (len, behind_len) = split_length(behind_id)?;
-        let (context, behind) = behind_len
-            .split_at_checked(len)
-            .ok_or(EntryError::Malformed)?;
-        members.push((id, Bytes::copy_from_slice(context)));
-        rest = behind;
-    }
-    if rest.is_empty() {
-        Ok(members)
-    } else {
-        Err(EntryError::Malformed)
-    }
+fn take_list<T>(rest: &mut &[u8], take: fn(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
+    let count = rest.try_get_u32_le().ok()?;
+    (0..count).map(|_| take(rest)).collect()
 }
 
-fn decode_changes(body: &[u8]) -> Result<Vec<MemberChange>, EntryError> {
-    let (count, mut rest) = split_length(body)?;
-    let mut changes = Vec::new();
-    for _ in 0..count {
-        let (&kind, behind_kind) = rest.split_first().ok_or(EntryError::Malformed)?;
-        let (id, behind_id) = split_member_id(behind_kind)?;
-        rest = behind_id;
-        changes.push(match kind {
-            CHANGE_ADD_LEARNER => {
-                let (len, behind_len) = split_length(rest)?;
-                let (context, behind) = behind_len
-                    .split_at_checked(len)
-                    .ok_or(EntryError::Malformed)?;
-                rest = behind;
-                let context = Bytes::copy_from_slice(context);
-                MemberChange::AddLearner { id, context }
-            }
-            CHANGE_PROMOTE => MemberChange::Promote { id },
-            CHANGE_DEMOTE => MemberChange::Demote { id },
-            CHANGE_REMOVE => MemberChange::Remove { id },
-            _ => return Err(EntryError::Malformed),
-        });
-    }
-    if rest.is_empty() {
-        Ok(changes)
-    } else {
-        Err(EntryError::Malformed)
-    }
+fn take_id(rest: &mut &[u8]) -> Option<MemberId> {
+    rest.try_get_u64_le().ok().map(MemberId)
 }
 
-fn split_length(body: &[u8]) -> Result<(usize, &[u8]), EntryError> {
-    let (_, rest) = body.split_at_checked(4).ok_or(EntryError::Malformed)?;
-    Ok((u32_at(body, 0) as usize, rest))
+fn take_context(rest: &mut &[u8]) -> Option<Bytes> {
+    let len = rest.try_get_u32_le().ok()? as usize;
+    rest.split_off(..len).map(Bytes::copy_from_slice)
+}
+
+fn take_all(rest: &mut &[u8]) -> Bytes {
+    Bytes::copy_from_slice(std::mem::take(rest))
 }
 
 #[cfg(test)]

@@ -179,13 +179,7 @@ impl WalError {
     /// retried.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
-        match self {
-            Self::Io { cause, .. } => matches!(
-                cause.kind(),
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-            ),
-            _ => false,
-        }
+        matches!(self, Self::Io { cause, .. } if raftery_fs::is_disk_full(cause))
     }
 
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {

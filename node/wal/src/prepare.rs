@@ -9,7 +9,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raftery_fs::{Fs, FsFile};
+use raftery_fs::{Fs, FsFile, unless_missing};
 
 use crate::segment::{Segment, released_file_name, segment_file_name};
 use crate::{WalError, WalIdentity};
@@ -28,7 +28,6 @@ pub(crate) struct SegmentPlan {
     pub(crate) bytes: u64,
 }
 
-/// A segment that is being prepared.
 pub(crate) struct SegmentPreparation<F: Fs> {
     segment: Segment<F>,
     temporary: PathBuf,
@@ -121,12 +120,10 @@ impl<F: Fs> SegmentPreparation<F> {
         let bytes = ZERO_STEP_BYTES.min(self.segment.bytes - self.zeroed);
         (self.segment.file)
             .write_and_sync_at(self.zeroed, &vec![0; bytes as usize])
-            .map_err(|cause| match cause.kind() {
+            .map_err(|cause| match raftery_fs::is_disk_full(&cause) {
                 // The file is discarded then, so its sync is never retried.
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                    WalError::io("write", &self.temporary)(cause)
-                }
-                _ => WalError::sync(&self.temporary)(cause),
+                true => WalError::io("write", &self.temporary)(cause),
+                false => WalError::sync(&self.temporary)(cause),
             })?;
         self.zeroed += bytes;
         Ok(())
@@ -170,12 +167,8 @@ pub(crate) fn discard_unfinished_segment<F: Fs>(fs: &F, dir: &Path) -> Result<()
 }
 
 pub(crate) fn remove_file_if_exists<F: Fs>(fs: &F, path: &Path) -> Result<(), WalError> {
-    match fs.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(WalError::io("remove", path)(error))
-        }
-        _ => Ok(()),
-    }
+    unless_missing(fs.remove_file(path)).map_err(WalError::io("remove", path))?;
+    Ok(())
 }
 
 /// Fills a part of a new segment with zeros. Merely allocating its blocks would be slower: the
@@ -183,14 +176,9 @@ pub(crate) fn remove_file_if_exists<F: Fs>(fs: &F, path: &Path) -> Result<(), Wa
 /// of a sync.
 fn zero(file: &impl FsFile, offset: u64, bytes: u64) -> io::Result<()> {
     static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
-    let mut done = 0;
-    while done < bytes {
-        let len = (bytes - done).min(ZEROS.len() as u64);
-        file.write_at(
-            offset + done,
-            &ZEROS[..usize::try_from(len).expect("at most 64 KiB")],
-        )?;
-        done += len;
+    for done in (0..bytes).step_by(ZEROS.len()) {
+        let len = (bytes - done).min(ZEROS.len() as u64) as usize;
+        file.write_at(offset + done, &ZEROS[..len])?;
     }
     Ok(())
 }

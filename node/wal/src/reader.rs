@@ -6,7 +6,6 @@
 //! last version of each. If a segment's file is reused during a read, its old frames stay valid
 //! for the reader until they are overwritten. So the reader returns the right entries or none.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use raftery_fs::Fs;
@@ -29,20 +28,12 @@ const WINDOW_BYTES: u64 = 1 << 20;
 
 /// Reads entries from the log's files. Fast for ascending indexes; any other order searches the
 /// segments each time.
+#[derive(derive_more::Debug)]
+#[debug("LogReader({dir:?})")]
 pub struct LogReader<F: Fs> {
     fs: F,
     dir: PathBuf,
     cursor: Option<Cursor<F>>,
-}
-
-impl<F: Fs> fmt::Debug for LogReader<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next = self.cursor.as_ref().map(|cursor| cursor.next);
-        f.debug_struct("LogReader")
-            .field("dir", &self.dir)
-            .field("next", &next)
-            .finish_non_exhaustive()
-    }
 }
 
 impl<F: Fs> LogReader<F> {

@@ -32,7 +32,6 @@ use crate::scan::SegmentScan;
 use crate::segment::{DATA_START, Segment, released_number_of, segment_file_name};
 use crate::{TornTail, WalError, WalIdentity};
 
-/// The result of recovery.
 pub(crate) enum RecoveredLog<F: Fs> {
     /// The log can be used.
     Intact(IntactLog<F>),

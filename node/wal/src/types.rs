@@ -1,12 +1,12 @@
 //! Which member owns a write-ahead log, and what recovery returns.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use raftery_raft::{Entry, HardState, LogId, MemberId};
 
 /// The member that owns a log; stored in every segment's header.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("member {member_id} of cluster {cluster_id:x}, lineage {lineage:x}")]
 pub struct WalIdentity {
     /// The cluster's ID.
     pub cluster_id: u64,
@@ -14,20 +14,6 @@ pub struct WalIdentity {
     pub lineage: u64,
     /// The member's ID.
     pub member_id: MemberId,
-}
-
-impl fmt::Display for WalIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            cluster_id,
-            lineage,
-            member_id,
-        } = self;
-        write!(
-            f,
-            "member {member_id} of cluster {cluster_id:x}, lineage {lineage:x}"
-        )
-    }
 }
 
 /// The contents of a write-ahead log, as recovered from disk.

@@ -1,6 +1,5 @@
 //! The files of the write-ahead log, open for writing.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use raftery_fs::Fs;
@@ -39,6 +38,8 @@ const PAD_BYTES_MAX: u64 = SECTOR_BYTES + FRAME_HEADER_BYTES as u64;
 ///   offset`, and an end frame fits at `offset`
 /// - `base.index <= last.index`
 /// - only `segment` has unsynced frames
+#[derive(derive_more::Debug)]
+#[debug("Wal({dir:?}, {base}..={last})")]
 pub struct Wal<F: Fs> {
     fs: F,
     dir: PathBuf,
@@ -98,17 +99,6 @@ pub enum HousekeepingResult {
     /// The disk is too full for the next segment. Batches can still be written as long as they fit
     /// the existing segments. Call again after a pause or a cut.
     OutOfSpace(WalError),
-}
-
-impl<F: Fs> fmt::Debug for Wal<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wal")
-            .field("segment", &self.segment.path)
-            .field("offset", &self.offset)
-            .field("base", &self.base)
-            .field("last", &self.last)
-            .finish_non_exhaustive()
-    }
 }
 
 impl<F: Fs> Wal<F> {

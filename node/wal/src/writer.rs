@@ -73,22 +73,11 @@ enum WalCommand {
 
 impl WalWriter {
     /// Starts the thread. `on_event` runs on it, so it must not block and must not drop the writer.
+    /// Each sync of batches takes longer by the time that `delay` returns.
     ///
     /// # Panics
     /// If the operating system can't create a thread.
-    pub fn spawn<F>(wal: Wal<F>, on_event: impl FnMut(WalEvent) + Send + 'static) -> Self
-    where
-        F: Fs + Send + 'static,
-        F::File: Send,
-    {
-        Self::spawn_slowed(wal, || Duration::ZERO, on_event)
-    }
-
-    /// Like [`WalWriter::spawn`]. Each sync of batches takes longer by the time that `delay` returns.
-    ///
-    /// # Panics
-    /// If the operating system can't create a thread.
-    pub fn spawn_slowed<F>(
+    pub fn spawn<F>(
         wal: Wal<F>,
         delay: impl Fn() -> Duration + Send + 'static,
         on_event: impl FnMut(WalEvent) + Send + 'static,

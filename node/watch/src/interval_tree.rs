@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::range::Span;
 
 /// A map from ranges to values.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct IntervalTree<T> {
     root: Tree<T>,
 }
@@ -28,12 +28,6 @@ struct Node<T> {
     max_end: Option<Arc<[u8]>>,
     left: Tree<T>,
     right: Tree<T>,
-}
-
-impl<T> Default for IntervalTree<T> {
-    fn default() -> Self {
-        Self { root: None }
-    }
 }
 
 impl<T: Default> IntervalTree<T> {

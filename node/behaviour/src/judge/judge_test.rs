@@ -44,8 +44,7 @@ fn limits() -> TimingLimits {
 }
 
 fn judged(seen: &[Observation]) -> Vec<(MemberId, i32, &'static str)> {
-    let were_slow = seen.iter().map(|one| one.member).collect();
-    let verdicts = judge_window(seen, &were_slow, &limits(), &Scoring::default());
+    let verdicts = judge_with(seen, &Allowances::default(), &limits(), &Scoring::default());
     let summary = verdicts
         .iter()
         .map(|one| (one.member, one.points, one.reason.name()));
@@ -76,15 +75,6 @@ fn a_slow_disk_is_found_on_leaders_and_followers() {
     // Slower than the others, but below the limit.
     let seen = [leader(300), follower(A, 5_000), follower(B, 200)];
     assert_eq!(judged(&seen)[1].1, 1);
-}
-
-#[test]
-fn the_first_slow_window_is_noted_and_costs_nothing() {
-    let seen = [leader(1_000), follower(A, 90_000), follower(B, 2_000)];
-    let first = judge_window(&seen, &BTreeSet::new(), &limits(), &Scoring::default());
-    assert_eq!((first[1].points, first[1].reason.name()), (0, "slow_disk"));
-    assert!(first[1].reason.is_slowness());
-    assert_eq!(judged(&seen)[1], (A, -8, "slow_disk"));
 }
 
 #[test]
@@ -239,7 +229,7 @@ fn heartbeats_missed_by_all_followers_make_none_slow() {
     let mut seen = [leader(1_000), follower(A, 1_000), follower(B, 1_000)];
     seen[1].heartbeats_missed = 3;
     let slow = |seen: &[Observation]| -> Vec<MemberId> {
-        let verdicts = judge_window(seen, &BTreeSet::new(), &limits(), &Scoring::default());
+        let verdicts = judge_with(seen, &Allowances::default(), &limits(), &Scoring::default());
         let slow = verdicts.iter().filter(|one| one.is_slow());
         slow.map(|one| one.member).collect()
     };

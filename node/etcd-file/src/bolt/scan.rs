@@ -1,7 +1,6 @@
 //! Reads a file from front to back, in the layout that `write` produces.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
@@ -15,6 +14,8 @@ use super::write::{PAGE_BYTES, meta_pages};
 const LATER_LEAVES_BYTES_MAX: usize = 64 << 20;
 
 /// Holds one leaf of the first tree at a time.
+#[derive(derive_more::Debug)]
+#[debug("Scan({unread} bytes unread)")]
 pub(crate) struct Scan<R> {
     input: R,
     /// The size of the file without its checksum.
@@ -114,14 +115,6 @@ impl<R: Read> Scan<R> {
             hash.update(buffer);
         }
         Ok(())
-    }
-}
-
-impl<R> fmt::Debug for Scan<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scan")
-            .field("unread", &self.unread)
-            .finish_non_exhaustive()
     }
 }
 

@@ -21,7 +21,6 @@ pub(crate) struct PageWriter {
     pub(crate) next: u64,
 }
 
-/// Writes one tree.
 #[derive(Debug, Default)]
 pub(crate) struct TreeWriter {
     /// The flags and the lengths of the pairs in the unfinished leaf.

@@ -7,34 +7,10 @@ use super::{CrashOutcome, MemFs, Piece};
 type CrashPattern = fn(usize, usize, Piece) -> CrashOutcome;
 
 const CRASH_PATTERNS: [(&str, CrashPattern); 7] = [
-    ("only this is lost", |at, chosen, _| {
-        if at == chosen {
-            CrashOutcome::Lost
-        } else {
-            CrashOutcome::Kept
-        }
-    }),
-    ("only this is kept", |at, chosen, _| {
-        if at == chosen {
-            CrashOutcome::Kept
-        } else {
-            CrashOutcome::Lost
-        }
-    }),
-    ("lost from here on", |at, chosen, _| {
-        if at >= chosen {
-            CrashOutcome::Lost
-        } else {
-            CrashOutcome::Kept
-        }
-    }),
-    ("kept from here on", |at, chosen, _| {
-        if at >= chosen {
-            CrashOutcome::Kept
-        } else {
-            CrashOutcome::Lost
-        }
-    }),
+    ("only this is lost", |at, chosen, _| lose_if(at == chosen)),
+    ("only this is kept", |at, chosen, _| lose_if(at != chosen)),
+    ("lost from here on", |at, chosen, _| lose_if(at >= chosen)),
+    ("kept from here on", |at, chosen, _| lose_if(at < chosen)),
     ("first bit flipped", |at, chosen, _| {
         flip_bit_if(at == chosen, 0)
     }),
@@ -45,6 +21,14 @@ const CRASH_PATTERNS: [(&str, CrashPattern); 7] = [
         flip_bit_if(at == chosen, piece.len * 4 + 3)
     }),
 ];
+
+fn lose_if(is_lost: bool) -> CrashOutcome {
+    if is_lost {
+        CrashOutcome::Lost
+    } else {
+        CrashOutcome::Kept
+    }
+}
 
 fn flip_bit_if(is_chosen: bool, bit: usize) -> CrashOutcome {
     if is_chosen {

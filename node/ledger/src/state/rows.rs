@@ -16,32 +16,23 @@ use crate::batch::{ChainHash, LedgerBatch, LedgerRow};
 ///
 /// Invariant: `batch` can be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "StoredRow", try_from = "StoredRow")]
+#[serde(try_from = "StoredRow")]
 pub(super) struct EncodedRow {
     pub(super) index: u64,
     /// The hash over all earlier batches.
     pub(super) chain_before: ChainHash,
     /// A copy of the batch's time, so that searching by time needs no decoding.
+    #[serde(skip_serializing)]
     pub(super) at_unix_ms: u64,
     pub(super) batch: Arc<[u8]>,
 }
 
 /// A batch on disk.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct StoredRow {
     index: u64,
     chain_before: ChainHash,
     batch: Arc<[u8]>,
-}
-
-impl From<EncodedRow> for StoredRow {
-    fn from(row: EncodedRow) -> Self {
-        Self {
-            index: row.index,
-            chain_before: row.chain_before,
-            batch: row.batch,
-        }
-    }
 }
 
 impl TryFrom<StoredRow> for EncodedRow {

@@ -22,7 +22,7 @@ pub struct MemberStanding {
 
 /// Score and last verdict of each member that was judged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(super) struct Standings(BTreeMap<MemberId, MemberStanding>);
+pub(super) struct Standings(pub(super) BTreeMap<MemberId, MemberStanding>);
 
 impl Standings {
     /// Adds the verdicts of a new batch to the scores.
@@ -32,7 +32,7 @@ impl Standings {
             by_member.entry(verdict.member).or_default().push(verdict);
         }
         for (member, verdicts) in by_member {
-            let previous = self.get(member);
+            let previous = self.0.get(&member);
             let previous = previous.map_or_else(Score::default, |standing| standing.score);
             let points = verdicts
                 .iter()
@@ -50,19 +50,5 @@ impl Standings {
             };
             self.0.insert(member, standing);
         }
-    }
-
-    pub(super) fn get(&self, member: MemberId) -> Option<&MemberStanding> {
-        self.0.get(&member)
-    }
-
-    pub(super) fn remove(&mut self, member: MemberId) {
-        self.0.remove(&member);
-    }
-
-    pub(super) fn scores(&self) -> impl Iterator<Item = (MemberId, Score)> {
-        self.0
-            .iter()
-            .map(|(member, standing)| (*member, standing.score))
     }
 }

@@ -287,10 +287,10 @@ fn verdicts_of_a_window_add_up_and_the_most_severe_is_shown() {
 fn the_hash_detects_any_change_of_any_batch() {
     let mut ledger = ledger_with(3);
     let same = ledger_with(3);
-    assert_eq!(ledger.chain(), same.chain());
-    let before = ledger.chain();
+    assert_eq!(ledger.chain, same.chain);
+    let before = ledger.chain;
     apply(&mut ledger, 40, 1, &batch(1, 3));
-    assert_ne!(ledger.chain(), before);
+    assert_ne!(ledger.chain, before);
     let rows = ledger.decode(ledger.rows(0, 9));
     let follows =
         |row: &LedgerRow, next: &LedgerRow| next.chain == row.chain.after(next.index, &next.batch);

@@ -43,7 +43,7 @@ use crate::{HardState, MessageBody, PersistBatch, PersistSeq};
 /// Tracks which batches were passed to the disk, and which parts of the hard state are durable.
 ///
 /// Invariants: `persisted <= handed_out`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct PersistTracker {
     handed_out: PersistSeq,
     persisted: PersistSeq,
@@ -57,10 +57,11 @@ pub(super) struct PersistTracker {
     needs_batch_for_commit: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum WriteState {
     Pending,
     InFlight(PersistSeq),
+    #[default]
     Durable,
 }
 
@@ -76,19 +77,6 @@ impl WriteState {
             && *written <= seq
         {
             *self = Self::Durable;
-        }
-    }
-}
-
-impl Default for PersistTracker {
-    fn default() -> Self {
-        Self {
-            handed_out: PersistSeq(0),
-            persisted: PersistSeq(0),
-            term_and_vote: WriteState::Durable,
-            rolled_back_flag: WriteState::Durable,
-            promise_flag: WriteState::Durable,
-            needs_batch_for_commit: false,
         }
     }
 }

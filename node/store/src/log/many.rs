@@ -13,7 +13,6 @@ const GAP_BYTES_MAX: u64 = 4 << 10;
 /// The most records that are read with one system call.
 const RECORDS_PER_READ_MAX: usize = 64;
 
-/// A record that is wanted.
 struct Wanted<'a> {
     /// The position in the result.
     place: usize,

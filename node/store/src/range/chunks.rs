@@ -2,38 +2,16 @@
 
 use raftery_fs::Fs;
 
+use super::RangeRead;
 use super::cold::ColdPairs;
-use super::count::RangeCount;
-use crate::answer::{PAIR_OVERHEAD_BYTES, pair_bytes, visits_for};
 use crate::error::{ReadError, StoreError};
-use crate::history::VisibleWrite;
-use crate::key_range::KeyRange;
 use crate::op::RangeOp;
 use crate::result::KeyValue;
 use crate::store::Store;
 
 /// A range that is read chunk by chunk, in key order and at one revision.
 #[derive(Debug, Clone)]
-pub struct ChunkedRange {
-    /// The newest revision when the read began.
-    current_revision: i64,
-    /// The revision at which everything is read.
-    revision: i64,
-    keys_only: bool,
-    count_only: bool,
-    /// The part of the range that hasn't been visited.
-    rest: Option<KeyRange>,
-    /// How many further pairs the limit permits.
-    limit_left: usize,
-    count: i64,
-    /// Counts `rest` once the answer needs no more pairs.
-    counting: Option<Box<RangeCount>>,
-    /// Whether the limit has cut off a pair.
-    more: bool,
-    /// The pairs of the next chunk.
-    pairs: Vec<KeyValue>,
-    pairs_bytes: u64,
-}
+pub struct ChunkedRange(RangeRead);
 
 /// A part of a range's answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,40 +61,8 @@ impl ChunkedRange {
         visits_max: usize,
         chunk_bytes: u64,
     ) -> Result<ColdPairs<F>, ReadError> {
-        store.check_not_compacted(self.revision)?;
-        let mut visits_left = visits_max;
-        let mut wanted = Vec::new();
-        if self.needs_pairs()
-            && let Some(range) = self.rest.take()
-        {
-            let mut last = None;
-            for (key, history) in store.index.candidates(&range, self.revision) {
-                if let Some(last) = last
-                    && (self.pairs_bytes >= chunk_bytes || visits_left == 0 || !self.needs_pairs())
-                {
-                    self.rest = Some(range.after_key(last));
-                    break;
-                }
-                visits_left = visits_left.saturating_sub(1);
-                if let Some(seen) = history.at(self.revision)
-                    && self.visit(key, seen, &mut visits_left)
-                {
-                    wanted.push((key, seen));
-                }
-                last = Some(key);
-            }
-        }
-        if !self.needs_pairs()
-            && let Some(rest) = &self.rest
-        {
-            let begin = || RangeCount::new(&store.index, rest, self.revision, true);
-            let counting = self.counting.get_or_insert_with(begin);
-            if let Some(count) = counting.step(&store.index, &mut visits_left) {
-                self.count += count;
-                self.rest = None;
-            }
-        }
-        Ok(store.read_pairs(&wanted, !self.keys_only, &mut self.pairs)?)
+        self.0.chunk_bytes = chunk_bytes;
+        self.0.visit_next(store, visits_max)
     }
 
     /// The part of [`ChunkedRange::step`] that needs no lock on the store, and may wait for the disk.
@@ -128,46 +74,18 @@ impl ChunkedRange {
         cold: ColdPairs<F>,
         chunk_bytes: u64,
     ) -> Result<Option<RangeChunk>, ReadError> {
-        cold.read_into(&mut self.pairs)?;
-        if self.rest.is_some() {
-            return Ok((self.pairs_bytes >= chunk_bytes).then(|| self.take_chunk(None)));
+        let read = &mut self.0;
+        let end = read.finish_step(cold)?.then_some(RangeEnd {
+            more: read.more,
+            count: read.count,
+            revision: read.current_revision,
+        });
+        if end.is_none() && read.pairs_bytes < chunk_bytes {
+            return Ok(None);
         }
-        let end = RangeEnd {
-            more: self.more,
-            count: self.count,
-            revision: self.current_revision,
-        };
-        Ok(Some(self.take_chunk(Some(end))))
-    }
-
-    /// Returns false once the remaining keys only have to be counted.
-    fn needs_pairs(&self) -> bool {
-        !self.count_only && !self.more
-    }
-
-    /// Counts a key. Returns true if it belongs to the answer.
-    fn visit(&mut self, key: &[u8], seen: VisibleWrite<'_>, visits_left: &mut usize) -> bool {
-        self.count += 1;
-        if self.limit_left == 0 {
-            self.more = true;
-            return false;
-        }
-        self.limit_left -= 1;
-        let visits = visits_for(seen.value_bytes_read(!self.keys_only));
-        *visits_left = visits_left.saturating_sub(visits - 1);
-        self.pairs_bytes += match self.keys_only {
-            true => PAIR_OVERHEAD_BYTES + key.len() as u64,
-            false => pair_bytes(key, seen),
-        };
-        true
-    }
-
-    fn take_chunk(&mut self, end: Option<RangeEnd>) -> RangeChunk {
-        self.pairs_bytes = 0;
-        RangeChunk {
-            kvs: std::mem::take(&mut self.pairs),
-            end,
-        }
+        read.pairs_bytes = 0;
+        let kvs = read.take_pairs();
+        Ok(Some(RangeChunk { kvs, end }))
     }
 }
 
@@ -177,20 +95,14 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// See [`Store::range`].
     pub fn begin_chunks(&self, op: &RangeOp) -> Result<ChunkedRange, StoreError> {
-        let current_revision = self.revision();
-        Ok(ChunkedRange {
-            current_revision,
-            revision: self.readable_revision(op, current_revision)?,
+        self.begin_range(RangeOp {
+            limit: op.limit,
+            revision: op.revision,
             keys_only: op.keys_only,
             count_only: op.count_only,
-            rest: Some(op.range.clone()),
-            limit_left: op.limit_or_max(),
-            count: 0,
-            counting: None,
-            more: false,
-            pairs: Vec::new(),
-            pairs_bytes: 0,
+            ..RangeOp::new(op.range.clone())
         })
+        .map(ChunkedRange)
     }
 }
 
@@ -199,6 +111,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::key_range::KeyRange;
     use crate::testing::TestStore;
     use crate::{PutOp, RangeResult, WriteOp};
 

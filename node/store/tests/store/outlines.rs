@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use raftery_fs::{Fs, FsFile, MemFs};
 use raftery_store::{
     ExportVisit, ImportedPut, ImportedWrite, SnapshotError, Store, StoreIoError, WriteOp,
-    distrust_segment,
 };
 
 use crate::common::{Entry, Generator, Node, OPTIONS, at, create, dir, open, put, reopen};
@@ -162,7 +161,7 @@ fn rot_in_a_value_is_never_served_and_the_scrub_finds_it() {
         assert_eq!(node.store.hash().is_ok(), is_dead);
         drop(node);
         fs.flip_bit(&outlines(&fs)[0].with_extension("log"), 6_000, 1);
-        distrust_segment(&fs, &error);
+        fs.remove_file(&outlines(&fs)[0]).unwrap();
         assert!(open(&fs).err().unwrap().is_damage());
     }
 }

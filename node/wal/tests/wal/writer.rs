@@ -11,7 +11,7 @@ use raftery_wal::{WalError, WalEvent, WalWriter};
 
 fn spawn(fs: &MemFs) -> (WalWriter, Receiver<WalEvent>) {
     let (events, reported) = channel();
-    let writer = WalWriter::spawn(create(fs).unwrap(), move |event| {
+    let writer = WalWriter::spawn(create(fs).unwrap(), Duration::default, move |event| {
         // Some tests drop the receiver first.
         let _ = events.send(event);
     });
@@ -56,11 +56,15 @@ fn every_batch_is_acknowledged_once_it_is_durable() {
 fn a_panic_of_the_thread_is_reported_as_failed() {
     let fs = MemFs::new(3);
     let (events, reported) = channel();
-    let writer = WalWriter::spawn(create(&fs).unwrap(), move |event| match event {
-        WalEvent::Durable { .. } => panic!("deliberate panic"),
-        WalEvent::Failed(error) => events.send(error).unwrap(),
-        WalEvent::SpaceLow { .. } | WalEvent::SpaceRegained => {}
-    });
+    let writer = WalWriter::spawn(
+        create(&fs).unwrap(),
+        Duration::default,
+        move |event| match event {
+            WalEvent::Durable { .. } => panic!("deliberate panic"),
+            WalEvent::Failed(error) => events.send(error).unwrap(),
+            WalEvent::SpaceLow { .. } | WalEvent::SpaceRegained => {}
+        },
+    );
     writer.append(one_entry(1));
     assert!(matches!(
         reported.recv_timeout(PATIENCE),

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use etcd_client::{Client, GetOptions};
 use raftery_e2e::bare::Cluster;
-use raftery_etcd_file::EtcdFile;
+use raftery_etcd_file::{Buckets, EtcdFile};
 use serde::{Deserialize, Serialize};
 
 /// Bytes that aren't ASCII are escaped.
