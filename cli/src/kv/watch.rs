@@ -1,15 +1,17 @@
 //! `raftery watch`: prints each event once, also across the failure of a member.
 
+use std::cell::Cell;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, stream};
 use raftery_client::{Authorized, Selection, describe, is_denial, is_transient};
+use raftery_proto::etcdserverpb::kv_client::KvClient;
 use raftery_proto::etcdserverpb::watch_client::WatchClient;
 use raftery_proto::etcdserverpb::watch_request::RequestUnion;
 use raftery_proto::etcdserverpb::{
-    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use raftery_proto::mvccpb::Event;
 use tokio::time::sleep;
@@ -55,9 +57,23 @@ pub(super) async fn run(
     loop {
         create.start_revision = position.next_revision;
         let known = position.cluster_id;
-        let opened = client.try_members(async |it| open(it, create.clone(), known).await);
+        let other_history = Cell::new(None);
+        let opened = client.try_members(async |it| {
+            let (created, responses) = open(it.clone(), create.clone()).await?;
+            let Some(why) = position.why_other_history(it, &create, &created).await? else {
+                return Ok((created, responses));
+            };
+            // Another endpoint may still lead to the right cluster.
+            other_history.set(Some(why.clone()));
+            Err(Status::unavailable(why))
+        });
         let (created, mut responses) = match opened.await {
             Ok(opened) => opened,
+            Err(_) if let Some(why) = other_history.take() => bail!(
+                "cannot resume the watch at revision {}: {why}\n\
+                 The cluster was probably restored. Read the current keys with `get`, and start a new watch.",
+                position.next_revision
+            ),
             Err(status) if known.is_some() && status.code() == Code::Unavailable => {
                 progress.note("No member can resume the watch; retrying until one can.");
                 sleep(RESUME_AFTER).await;
@@ -102,7 +118,6 @@ pub(super) async fn run(
 async fn open(
     channel: Authorized,
     create: WatchCreateRequest,
-    cluster_id: Option<u64>,
 ) -> Result<(WatchResponse, Streaming<WatchResponse>), Status> {
     let progress = stream::repeat(()).then(|()| async {
         sleep(PROGRESS_INTERVAL).await;
@@ -116,9 +131,6 @@ async fn open(
     let opened = client.watch(request(requests, Consistency::Linearizable));
     let mut responses = opened.await?.into_inner();
     let created = next(&mut responses).await?;
-    if cluster_id.is_some_and(|id| id != created.header.unwrap_or_default().cluster_id) {
-        return Err(Status::unavailable("it belongs to another cluster"));
-    }
     Ok((created, responses))
 }
 
@@ -136,6 +148,8 @@ struct Position {
     /// All events before this revision have been printed. It is 0 until a watch without `--rev` is created.
     next_revision: i64,
     cluster_id: Option<u64>,
+    /// The highest revision that a member has reported.
+    reached: i64,
     /// The events of a fragmented response. A revision is printed whole, because a watch cannot resume inside it.
     fragments: Vec<Event>,
 }
@@ -145,8 +159,42 @@ impl Position {
         Self {
             next_revision,
             cluster_id: None,
+            reached: 0,
             fragments: Vec::new(),
         }
+    }
+
+    /// Returns the evidence if the member that has created a watch does not continue the events so far.
+    async fn why_other_history(
+        &self,
+        channel: Authorized,
+        create: &WatchCreateRequest,
+        created: &WatchResponse,
+    ) -> Result<Option<String>, Status> {
+        let header = created.header.unwrap_or_default();
+        if let Some(id) = self.cluster_id.filter(|id| *id != header.cluster_id) {
+            return Ok(Some(format!(
+                "the cluster ID has changed from {id:x} to {:x}",
+                header.cluster_id
+            )));
+        }
+        if header.revision >= self.reached {
+            return Ok(None);
+        }
+        // The member may only lag behind.
+        let range = RangeRequest {
+            key: create.key.clone(),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        let read = KvClient::new(channel)
+            .range(request(range, Consistency::Linearizable))
+            .await?;
+        let (now, before) = (
+            read.into_inner().header.unwrap_or_default().revision,
+            self.reached,
+        );
+        Ok((now < before).then(|| format!("the revision has fallen from {before} to {now}")))
     }
 
     /// Returns the response to print, if there is one.
@@ -161,6 +209,7 @@ impl Position {
                 oldest = response.compact_revision
             );
         }
+        self.reached = self.reached.max(header.revision);
         if response.created {
             self.cluster_id = Some(header.cluster_id);
             self.fragments.clear();

@@ -272,6 +272,43 @@ async fn a_watch_outlasts_a_member_and_reads_explain_quorum_loss() -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_watch_exits_on_another_history() -> Outcome {
+    let mut cluster = Cluster::started(1).await?;
+    let (raftery, data) = (Tool::raftery(&cluster)?, cluster.nodes[0].data_dir.clone());
+    let copy = cluster.directory().join("copy");
+    cluster.nodes[0].kill()?;
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&data, &copy])
+            .status()?
+            .success()
+    );
+    cluster.nodes[0].start()?;
+    cluster.nodes[0].serves(TIMEOUT).await?;
+    let mut watch = raftery.start(&cluster, "watch key --rev 1")?;
+    raftery.prints("put key lost").await?;
+    wait::until("the watch prints the value", TIMEOUT, async || {
+        ensure!(watch.output().contains("\nlost\n"));
+        Ok(())
+    })
+    .await?;
+    cluster.nodes[0].kill()?;
+    std::fs::remove_dir_all(&data)?;
+    std::fs::rename(&copy, &data)?;
+    cluster.nodes[0].start()?;
+    assert_eq!(watch.ended(TIMEOUT).await?.code(), Some(1));
+    assert!(
+        watch
+            .output()
+            .contains("the revision has fallen from 2 to 1"),
+        "{}",
+        watch.output()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_are_added_promoted_and_removed() -> Outcome {
     for program in [Program::Raftery, Program::Etcd] {
         let mut cluster = Cluster::running(program, 1)?;
