@@ -65,7 +65,7 @@ fix: crds ## fix formatting and regenerate files that verify checks
 	@. hack/lib.sh && hack/flags.py
 	@web=$$(hack/tools/conda.sh web-linters) && for project in console hack/docs; do (cd $$project && "$$web/biome" check --write) || exit; done
 
-crds: ## generate the CRD in crds/ and in the chart from the Rust types
+crds: ## generate the CRDs in crds/ and in the chart from the Rust types
 	@hack/crds.sh
 
 docs: ## build the manual as a searchable site, and print where it is

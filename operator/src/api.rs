@@ -1,4 +1,4 @@
-//! The `RaftCluster` resource of the API group `raftery.dev`, and its validation.
+//! The resources of the API group `raftery.dev`, and their validation.
 //!
 //! The CRD is generated from these types: schema, defaults, validation rules and descriptions. The
 //! API server checks most rules. [`DesiredCluster::from_cluster`] checks the rest, and its result
@@ -22,6 +22,7 @@ mod healing;
 mod invalid;
 pub(crate) mod ledger;
 mod levers;
+mod maintenance;
 mod metadata;
 mod monitoring;
 mod network;
@@ -39,6 +40,7 @@ mod status;
 mod storage;
 mod tls;
 mod upgrade;
+mod user;
 mod version;
 
 pub(crate) use auth::{PasswordSecretRef, UserSpec};
@@ -48,17 +50,17 @@ pub(crate) use cluster::RaftCluster;
 pub(crate) use compaction::AutoCompaction;
 #[cfg(test)]
 pub(crate) use crd::crd;
-pub use crd::crd_yaml;
+pub use crd::crd_files;
 pub(crate) use defaults::ClusterDefaults;
 pub(crate) use defaults_flags::DefaultsFlags;
-pub(crate) use desired::{DesiredCluster, SKIP_QUEUE_ANNOTATION};
+pub(crate) use desired::DesiredCluster;
 pub(crate) use disaster::AfterDisaster;
 pub(crate) use duration::DurationText;
 pub(crate) use invalid::InvalidSpec;
 pub(crate) use ledger::{CaSecretRef, ManagedMongodb, SecretKeyRef};
 pub(crate) use metadata::{Annotations, Labels, Metadata};
 pub(crate) use monitoring::MonitoringDefaults;
-pub(crate) use notes::{Contender, OperatorNotes, Release};
+pub(crate) use notes::{Contender, OperatorNotes, Proven, Release};
 pub(crate) use options::{COMPACTION_CHOICE, OptionsSpec};
 pub(crate) use pod_template::{PodSettings, PodTemplate};
 pub(crate) use quotas::QuotasStatus;
@@ -73,4 +75,5 @@ pub(crate) use size::{Size, parse_bytes, parse_millis, with_unit};
 pub(crate) use status::RaftClusterStatus;
 pub(crate) use storage::{QUOTA_BYTES_DEFAULT, WhenDeleted, fitting_quota, largest_quota};
 pub(crate) use upgrade::UpgradeDelayText;
+pub(crate) use user::{RaftUser, RaftUserStatus};
 pub(crate) use version::{OPERATOR_VERSION, V0_3, V0_11, V0_12, V0_13, is_at_least, minor};

@@ -8,11 +8,13 @@ use futures::{StreamExt, future, stream};
 use kube::ResourceExt;
 use kube::runtime::controller::{Action, Config, Controller};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, info_span};
 
 use crate::http::HttpEndpoints;
 use crate::kubernetes::{Cache, Triggers, WatchedCluster};
 use crate::reconcile::{Context, Fleet, Reconciler};
+use crate::teams::{self, Directory};
 
 /// Limits the connections and the memory when many clusters are due at once. A cluster with a
 /// silent member keeps its place for seconds, so this must exceed the number of such clusters.
@@ -40,10 +42,19 @@ pub(crate) async fn run(
             .map(|it| Cache::watch(&context.client, it.as_deref())),
     );
     let clusters = watches.iter().map(|(cache, _)| cache.clusters.clone());
-    context.fleet = Arc::new(Fleet::new(scopes.into_iter().zip(clusters)));
-    let controllers = watches
+    let scopes = Vec::from_iter(scopes.into_iter().zip(clusters));
+    let (directory, mut feeds) = Directory::new(scopes.clone());
+    (context.fleet, context.teams) = (Arc::new(Fleet::new(scopes)), Arc::new(directory));
+    let watches = watches
         .into_iter()
-        .map(|watch| run_controller(context.clone(), watch, &endpoints, stop.clone()));
+        .zip(std::mem::take(&mut feeds.due_clusters));
+    let controllers = watches.map(|((cache, mut triggers), due)| {
+        triggers.push(due);
+        run_controller(context.clone(), (cache, triggers), &endpoints, stop.clone())
+    });
+    let (client, installation) = (context.client.clone(), context.installation.clone());
+    let users = teams::run(client, installation, Arc::clone(&context.teams), feeds);
+    let _users = AbortOnDropHandle::new(tokio::spawn(users));
     future::join_all(controllers).await;
 }
 

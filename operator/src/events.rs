@@ -12,7 +12,7 @@ use raftery_status::names::conditions::{
     STORAGE_FITS, WRITABLE,
 };
 use raftery_status::names::reasons::{
-    NO_BACKUP, NO_BACKUP_YET, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE,
+    BACKUP_NOT_CURRENT, NO_BACKUP, NO_BACKUP_YET, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE,
 };
 use serde_json::json;
 use tracing::warn;
@@ -87,7 +87,10 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         // Every new member waits for its certificates, and every start for a leader. A missing backup is no change.
         let was_stopped = |known: &Condition| known.reason == "Stopped";
         if let Some(condition) = newly(type_, status)
-            && !matches!(&*condition.reason, "Issuing" | NO_BACKUP | NO_BACKUP_YET)
+            && !matches!(
+                &*condition.reason,
+                "Issuing" | BACKUP_NOT_CURRENT | NO_BACKUP | NO_BACKUP_YET
+            )
             && !(condition.reason == "NoLeader"
                 && previous.condition(type_).is_some_and(was_stopped))
         {

@@ -33,8 +33,9 @@ mod reconcile;
 mod resources;
 mod run;
 mod status;
+mod teams;
 mod template;
 
-pub use api::crd_yaml;
+pub use api::crd_files;
 pub use args::Args;
 pub use run::{RunError, run};

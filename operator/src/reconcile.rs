@@ -14,10 +14,13 @@ mod pass;
 mod prepare;
 mod quotas;
 mod restore;
+mod rollback;
 mod rollout;
 mod slots;
 mod target;
+mod teams;
 mod users;
+mod window;
 
 #[cfg(test)]
 mod access_test;
@@ -31,6 +34,8 @@ mod backup_test;
 mod certificates_test;
 #[cfg(test)]
 mod defaults_test;
+#[cfg(test)]
+mod draining_test;
 #[cfg(test)]
 mod failures_test;
 #[cfg(test)]

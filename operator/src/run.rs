@@ -142,6 +142,7 @@ async fn connect(
         monitoring: args.monitoring.clone(),
         defaults,
         fleet: Arc::default(),
+        teams: Arc::default(),
         rollouts_max: args.max_concurrent_rollouts,
         metrics,
     };

@@ -51,10 +51,9 @@ use crate::api::{
     Handled, MemberRole, MemberStatus, OperatorNotes, QuotasStatus, RaftClusterStatus,
 };
 use crate::resources::{COMPONENT_NODE, selector_text};
-use conditions::merge_conditions;
 
 pub(crate) use backup_current::{backup_status, may_be_reconnecting, restore_problem, with_fields};
-pub(crate) use conditions::ConditionValue;
+pub(crate) use conditions::{ConditionValue, merge_conditions};
 pub(crate) use inputs::{BackupInputs, StatusInputs, UsersInputs};
 pub(crate) use problem::{Failure, Problem};
 
@@ -268,9 +267,12 @@ fn condition_values(
     values.extend(quotas::applied(inputs).map(|value| (QUOTAS_APPLIED, value)));
     values.extend(quota_levels.map(|levels| (QUOTAS_FIT, quotas::fit(inputs, levels))));
     values.extend(ledger_exported::condition(inputs).map(|value| (LEDGER_EXPORTED, value)));
-    values.extend(backup_current::condition(inputs).map(|value| (BACKUP_CURRENT, value)));
+    let backup = backup_current::condition(inputs);
+    let is_broken =
+        inputs.backup.is_rolled_back || backup.iter().any(|it| it.is_true == Some(false));
+    values.extend(backup.map(|value| (BACKUP_CURRENT, value)));
     let after_disaster =
-        disaster_recovery::condition(inputs.desired, inputs.backup.status.is_some());
+        disaster_recovery::condition(inputs.desired, inputs.backup.status.is_some(), is_broken);
     values.extend(after_disaster.map(|value| (DISASTER_RECOVERY_READY, value)));
     values.extend(restore_succeeded::condition(inputs).map(|value| (RESTORE_SUCCEEDED, value)));
     values.extend((inputs.monitoring.clone()).map(|value| (MONITORING_READY, value)));

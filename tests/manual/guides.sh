@@ -37,7 +37,7 @@ finish() {
     cat "$work/output"
     kubectl get pods --all-namespaces
     helm uninstall raftery --namespace raftery-system --ignore-not-found
-    kubectl delete --ignore-not-found --timeout=2m crd/raftclusters.raftery.dev namespace/{raftery-system,shop}
+    kubectl delete --ignore-not-found --timeout=2m crd/{raftclusters,raftusers}.raftery.dev namespace/{raftery-system,shop}
     kubectl delete persistentvolumeclaims --selector 'raftery.dev/cluster in (demo,restored)' --timeout=2m
   fi
   rm -rf "$work"

@@ -1,10 +1,10 @@
 {{/* Permissions of the operator in the namespaces that it watches. */}}
 {{- define "raftery.rules" -}}
 - apiGroups: [raftery.dev]
-  resources: [raftclusters]
+  resources: [raftclusters, raftusers]
   verbs: [get, list, watch]
 - apiGroups: [raftery.dev]
-  resources: [raftclusters/status]
+  resources: [raftclusters/status, raftusers/status]
   verbs: [update]
 - apiGroups: [raftery.dev]
   # Needed for owner references with blockOwnerDeletion, if the API server checks permissions for them.

@@ -13,6 +13,10 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch]
+# The labels of a namespace decide whether a RaftCluster admits its RaftUsers.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [list, watch]
 # A storage class without a provisioner can only provide the volumes that exist.
 - apiGroups: [""]
   resources: [persistentvolumes]

@@ -7,7 +7,7 @@ metadata:
   {{- include "raftery.metadata" (dict "root" . "labels" (dict "rbac.authorization.k8s.io/aggregate-to-view" .Values.userRoles.aggregateToView)) | nindent 2 }}
 rules:
 - apiGroups: [raftery.dev]
-  resources: [raftclusters, raftclusters/status, raftclusters/scale]
+  resources: [raftclusters, raftclusters/status, raftclusters/scale, raftusers]
   verbs: [get, list, watch]
 ---
 # Without write access to the status, because the operator relies on its notes there.
@@ -26,6 +26,17 @@ rules:
 - apiGroups: [raftery.dev]
   resources: [raftclusters/status]
   verbs: [get]
+---
+# A RaftUser gets nothing unless the owner of a RaftCluster admits its namespace, so every team may write one.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ .Release.Namespace }}-{{ .Release.Name }}-raftusers-edit
+  {{- include "raftery.metadata" (dict "root" . "labels" (dict "rbac.authorization.k8s.io/aggregate-to-edit" true)) | nindent 2 }}
+rules:
+- apiGroups: [raftery.dev]
+  resources: [raftusers]
+  verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 {{- with .Values.userRoles.leaseReaderGroups }}
 {{- $name := printf "%s-lease-reader" (include "raftery.name" $) }}
 ---

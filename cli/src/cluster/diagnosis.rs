@@ -14,7 +14,7 @@ use super::supervised::{self, SupervisedCluster};
 use crate::args::{DirectArgs, Failure, KubeArgs};
 
 /// The operator's view is shown without the members' after this time.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Returns `None` if no member is expected to respond. The error says why the members could not be queried.
 pub(super) async fn diagnose(
@@ -43,7 +43,9 @@ pub(super) async fn diagnose(
     };
     let result = tokio::time::timeout(TIMEOUT, ask).await;
     let result = result
-        .context("no member responds through a port-forward")
+        .with_context(|| {
+            format!("asking the members through a port-forward took more than {TIMEOUT:?}")
+        })
         .flatten();
     Some(result.map_err(|error| format!("{error:#}")))
 }

@@ -266,6 +266,10 @@ fn describe_import(cluster: &RaftCluster, import: &ImportStatus) -> String {
             "waiting for {}",
             cluster.kubectl("raftery import", &["FILE"])
         ),
+        // The first write has revision 2.
+        Some(ImportPhase::Finished) if import.revision <= 1 => {
+            "finished without data, so the cluster started empty".to_owned()
+        }
         Some(ImportPhase::Finished) => format!("finished, from {source}"),
         _ => format!(
             "{}%, {} of {}, of {source}",

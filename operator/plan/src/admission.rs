@@ -1,5 +1,5 @@
-//! What Kubernetes would do with the successor of a member's pod, and the other inputs of a plan that
-//! `Spec` and `Observed` cannot gain without breaking their callers. These types draw no conclusions.
+//! What Kubernetes would do with the successor of a member's pod, and where members can move. These types draw no
+//! conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -208,3 +208,11 @@ pub(crate) fn wipe(view: &ClusterView<'_>, ordinal: u32, why: &str) -> Option<De
         format!("delete pod {name} to release its volume"),
     ))
 }
+
+/// Has a blank pod scheduled again. Each attempt may use up a volume, so the wait for it doubles.
+pub(crate) fn reschedule(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
+    let age = view.time_since(view.pod(ordinal)?.created);
+    let is_due = age >= (view.time_without_progress() / 2).max(view.spec.patience() / 10);
+    let why = "it is empty, and a better Kubernetes node may have room";
+    wipe(view, ordinal, why).filter(|_| is_due && view.member_at(ordinal).is_none())
+}

@@ -15,11 +15,11 @@ pub(crate) fn may_stop(view: &ClusterView<'_>, ordinal: u32) -> Result<(), Box<D
         return Ok(());
     }
     let wait = Decision::wait(format!(
-        "labels or taints keep a new pod {} off each Kubernetes node that can use its volume",
+        "its requests, labels or taints keep a new pod {} off each Kubernetes node that can use its volume",
         view.spec.pod_name(ordinal)
     ));
     let advice = format!(
-        "Change the nodes, or spec.podTemplate with {}. {}",
+        "Change the nodes, or spec.resources or spec.podTemplate with {}. {}",
         view.edit_command(),
         view.spec.advise_skipping_admission()
     );

@@ -3,7 +3,7 @@
 use crate::decision::{Decision, Obstacle};
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember, Presence};
-use crate::{audition, disks, gates, node_pool, replace, scale_up, size};
+use crate::{audition, disks, gates, moves, node_pool, replace, scale_up, size};
 
 pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
     if let Some(learner) = view.learner() {
@@ -23,6 +23,9 @@ pub(crate) fn plan(view: &ClusterView<'_>) -> Option<Decision> {
 fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
     if !view.may_join(ordinal) {
         return None;
+    }
+    if let Some(hold) = moves::hold(view, ordinal) {
+        return Some(hold);
     }
     let incarnation = view.node(ordinal)?.incarnation;
     let config_index = view.config_index();
@@ -65,10 +68,11 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
     // Raft only swaps a minority of the voters. Smaller clusters grow first and shrink afterwards.
     let hold = scale_up::hold(view);
     let is_complete = view.voter_count() >= view.spec.replicas.max(3) || hold.is_some();
-    if let Some(voter) = replace::outgoing(view).filter(|_| is_complete) {
+    let reduction = moves::hold(view, ordinal);
+    if let Some(voter) = replace::outgoing(view).filter(|_| is_complete && reduction.is_none()) {
         return Some(replace::swap(view, voter, learner));
     }
-    if let Some(hold) = hold {
+    if let Some(hold) = reduction.or(hold) {
         // A learner holds up rollouts, so it does not wait for ever.
         let since = view.note(learner).and_then(|it| it.caught_up_at);
         if since.is_some_and(|it| view.time_since(it) >= view.spec.patience()) {
@@ -162,7 +166,10 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     }
     let command = if view.is_dead(voter) {
         view.replace_command(voter.ordinal)
-    } else if view.voter_count() > 2 && gates::may_disturb(view, voter).is_ok() {
+    } else if view.voter_count() > 2
+        && gates::may_disturb(view, voter).is_ok()
+        && frees_room(view, voter)
+    {
         let claim = view.spec.claim_name(voter.ordinal);
         let delete = view
             .spec
@@ -177,6 +184,15 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         voter.member.name
     );
     wait.advise(advice)
+}
+
+/// Returns whether only a quota on pods is in the way, and the successor needs nothing that this voter lacks.
+fn frees_room<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
+    view.room_for_pods(&[], 1).is_err()
+        && !view.lacks_volume()
+        && !view.has_other_class(voter)
+        && !view.must_leave_pool(voter.ordinal)
+        && !view.must_leave_machine(voter.ordinal)
 }
 
 fn advise_uncordon(view: &ClusterView<'_>, voter: PlacedMember<'_>, wait: Decision) -> Decision {

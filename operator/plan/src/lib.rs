@@ -30,6 +30,7 @@ mod leadership;
 mod links;
 pub mod mongodb;
 mod moved;
+mod moves;
 mod node_pool;
 mod notes;
 mod observed;
@@ -55,11 +56,13 @@ mod step;
 mod stop;
 mod supply;
 mod survivors;
+pub mod teams;
 mod template;
 pub mod users;
 mod veto;
 mod view;
 mod volumes;
+mod window;
 
 pub use admission::{Admission, Mobility, SKIP_ADMISSION_ANNOTATION};
 pub use clients::{Refusal, format_bytes};
@@ -69,6 +72,7 @@ pub use domains::{Domain, Place};
 pub use fence::{Fence, PendingRecovery};
 pub use growth::{SEGMENTS_PER_VOLUME, largest_quota, volume_for};
 pub use ids::{ClusterId, Incarnation, Lineage, MemberId, ParseIdError};
+pub use moves::ACCEPT_SPREAD_ANNOTATION;
 pub use notes::{
     Audition, FailedRollout, Grown, HandledRequests, MemberNote, Move, Notes, Quarantine,
     RolloutSlot, Slowness, Spread, Steering,
@@ -86,3 +90,4 @@ pub use supply::{Expansion, Pool, QuotaLimit, QuotaResource, Supply};
 pub use survivors::LostQuorum;
 pub use veto::FailSlowVeto;
 pub use view::{ClusterView, Leader, PlacedMember};
+pub use window::SKIP_QUEUE_ANNOTATION;

@@ -145,7 +145,11 @@ impl ClusterView<'_> {
             NEW_NODE_DELAY
         };
         let is_due = time >= delay * 4_u32.pow(note.attempts.min(BACKOFFS_MAX));
-        if !is_due || !self.is_at_rest() || self.admission.mobility.lacks_slot {
+        if !is_due
+            || !self.is_at_rest()
+            || self.admission.mobility.lacks_slot
+            || self.is_outside_window()
+        {
             return Some(note);
         }
         // If a restart was in vain, a new volume may reach nodes that have room.

@@ -15,6 +15,7 @@ use crate::view::ClusterView;
 use crate::{
     audition, disks, expansion, fail_slow, founding, join, leadership, moved, old_members,
     placement, quarantine, recovery, replace, restore, rollout, size, slot, split, stop, volumes,
+    window,
 };
 
 type Part = fn(&ClusterView<'_>) -> Option<Decision>;
@@ -67,12 +68,14 @@ pub struct Plan {
     pub stalled: Option<Obstacle>,
     /// Every voter has run the template of the spec long enough to trust it.
     pub is_rolled_out: bool,
+    /// Nothing is to do until the next maintenance window.
+    pub only_awaits_window: bool,
 }
 
 impl Plan {
-    /// Returns whether nothing is to do until the cluster may begin its rollout.
+    /// Returns whether nothing is to do until the cluster may begin its rollout or its move.
     pub fn only_awaits_slot(&self) -> bool {
-        self.summary == slot::WAITING
+        self.only_awaits_window || self.summary == slot::WAITING
     }
 }
 
@@ -247,7 +250,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
     let chosen = Decision::choose(WITH_LEADER.iter().filter_map(|part| part(view)));
     let chosen = chosen.or_else(|| restore::report_fenced_pod(view));
     let chosen = chosen.or_else(|| rollout::report_failure(view));
-    match chosen.or_else(|| slot::wait(view)) {
+    match chosen.or_else(|| wait_for_turn(view)) {
         Some(decision) if !founded => (PlanState::Founding, decision),
         Some(decision) if decision.step.is_some() => (PlanState::Working, decision),
         Some(decision) => (PlanState::Waiting, decision),
@@ -255,6 +258,7 @@ fn decide(view: &ClusterView<'_>) -> (PlanState, Decision) {
             let mut remarks = replace::describe_slow_members(view);
             remarks.extend(view.describe_temporary_member());
             remarks.extend(placement::describe_wait_for_slot(view));
+            remarks.extend(window::describe_wait_to_rebalance(view));
             let remarks = remarks.join("; ");
             let summary = if remarks.is_empty() {
                 "up to date"
@@ -313,7 +317,8 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
         decision.advice = founding::wait_for_import(&view).and_then(|wait| wait.advice);
     }
     // The change that waits may be the cure.
-    if let (Some(_), Some(wait), Some(advice)) = (stalled, slot::wait(&view), &mut decision.advice)
+    if let (Some(_), Some(wait), Some(advice)) =
+        (stalled, wait_for_turn(&view), &mut decision.advice)
     {
         decision.summary = format!("{}; {}", decision.summary, wait.summary);
         *advice = format!("{advice} {}", wait.advice.unwrap_or_default());
@@ -335,6 +340,7 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
     }
     Plan {
         state,
+        only_awaits_window: window::wait(&view).is_some_and(|it| it.summary == decision.summary),
         notes: view.notes,
         workload,
         step: decision.step,
@@ -343,6 +349,10 @@ fn assemble(mut view: ClusterView<'_>, state: PlanState, mut decision: Decision)
         stalled,
         is_rolled_out,
     }
+}
+
+fn wait_for_turn(view: &ClusterView<'_>) -> Option<Decision> {
+    slot::wait(view).or_else(|| window::wait(view))
 }
 
 fn report_stop(view: &ClusterView<'_>) -> Decision {

@@ -19,7 +19,7 @@ use crate::health::Fault;
 use crate::observed::MachineState;
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember};
-use crate::{fail_slow, gates, leadership, volumes};
+use crate::{fail_slow, gates, leadership, moves, volumes};
 
 const LIMIT_REACHED: &str = "spec.healing.maxReplacementsPerHour allows no replacement now";
 
@@ -141,12 +141,21 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
         Reason::StorageClass => "its volume does not have the storage class of the spec".to_owned(),
         Reason::NodePool => "its volume reaches no node that the new template selects".to_owned(),
     };
+    if matches!(reason, Reason::StorageClass | Reason::NodePool)
+        && moves::suits_another(view, voter)
+    {
+        let summary =
+            format!("move {voter} later: the new pod is a better successor for another voter");
+        let cancel = Decision::step(Step::CancelReplacement { id, ordinal }, summary);
+        return is_started(view, voter).then_some(cancel);
+    }
     if is_started(view, voter) {
         let removal = || leadership::prepare_removal(view, voter, remove(view, voter, &why));
         return may_leave_at_once(view, voter).then(removal);
     }
     match reason {
         Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
+        Reason::StorageClass if view.is_outside_window() => None,
         Reason::StorageClass if is_busy(view, voter) || !view.is_well(voter) => None,
         // One whose pod already has the template cannot return, and would hold up the other moves.
         Reason::NodePool if is_busy(view, voter) && !view.is_dead(voter) => None,

@@ -56,13 +56,9 @@ pub(crate) fn hold(view: &ClusterView<'_>) -> Option<Decision> {
     )))
 }
 
-/// Has a blank pod scheduled again. Each attempt may use up a volume, so the wait for it doubles.
 fn relocate(view: &ClusterView<'_>, ordinal: u32, has_better_place: bool) -> Option<Decision> {
-    let age = view.time_since(view.pod(ordinal)?.created);
-    let is_due = age >= (view.time_without_progress() / 2).max(view.spec.patience() / 10);
-    if has_better_place && is_due && view.member_at(ordinal).is_none() {
-        let why = "it is empty, and a better Kubernetes node may have room";
-        return disks::wipe(view, ordinal, why);
+    if has_better_place && let Some(wipe) = disks::reschedule(view, ordinal) {
+        return Some(wipe);
     }
     let (pod, claim) = (view.spec.pod_name(ordinal), view.spec.claim_name(ordinal));
     let delete = view.spec.kubectl(&format!("delete pvc/{claim} pod/{pod}"));

@@ -15,7 +15,7 @@ pub(crate) const WAITING: &str =
 
 /// Reports the wait. It has no deadline, because the cluster that causes it reports its own trouble.
 pub(crate) fn wait(view: &ClusterView<'_>) -> Option<Decision> {
-    view.lacks_slot().then(|| {
+    (view.lacks_slot() && !view.template_awaits_window()).then(|| {
         Decision::wait(WAITING).stalls_after(Duration::MAX).advise(
             "A failed rollout keeps its slot until it is corrected or undone; see `kubectl \
              raftery status -A`. The limit is the chart's value maxConcurrentRollouts.",
@@ -31,7 +31,9 @@ impl ClusterView<'_> {
 
     pub(crate) fn may_roll(&self) -> bool {
         // If the notes were lost, the pods show that a rollout has begun.
-        self.spec.may_start_rollout || self.notes.holds_slot() || self.has_begun_rollout()
+        (self.spec.may_start_rollout && !self.template_awaits_window())
+            || self.notes.holds_slot()
+            || self.has_begun_rollout()
     }
 
     /// Notes the slot for a plan that gives the StatefulSet this template.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use raftery_behaviour::Scoring;
 
 use crate::command::kubectl;
@@ -45,6 +46,12 @@ pub struct Spec {
     pub template: String,
     /// The limit on concurrent rollouts has a slot for this cluster, or there is no limit.
     pub may_start_rollout: bool,
+    /// The start of the next maintenance window, if there are windows and none is open.
+    pub next_window: Option<Timestamp>,
+    /// The template differs from the proven one only by changes that wait for no window.
+    pub is_template_urgent: bool,
+    /// The annotation `raftery.dev/accept-reduced-spread` names this generation.
+    pub accepts_reduced_spread: bool,
     /// How members are scored.
     pub scoring: Scoring,
     /// A member on a healthy machine is replaced after it has been silent for this long.
@@ -147,7 +154,7 @@ impl Spec {
     }
 
     /// Returns how long a new pod or a learner may fail before the operator gives it up.
-    pub(crate) fn patience(&self) -> Duration {
+    pub fn patience(&self) -> Duration {
         self.unresponsive_after
             .clamp(Duration::from_secs(30), Duration::from_secs(300))
     }

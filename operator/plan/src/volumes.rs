@@ -42,7 +42,8 @@ pub(crate) fn report_other_class(view: &ClusterView<'_>) -> Option<Decision> {
         describe_class(claim)
     );
     if !is_class_overridden(view) {
-        return Some(Decision::wait(summary).in_context("waiting to move a member"));
+        let wait = Decision::wait(summary).in_context("waiting to move a member");
+        return Some(wait).filter(|_| !(view.is_outside_window() && must_move(view, voter)));
     }
     let advice = format!(
         "New PVCs get a different storage class than their template requests, so the operator \

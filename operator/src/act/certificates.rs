@@ -18,9 +18,9 @@ use crate::error::{Error, format_error_chain};
 use crate::kubernetes::{Objects, version_of};
 use crate::observe::{Credentials, DerivedSecret, Snapshot, data_of};
 use crate::resources::{
-    CERTIFICATE_KEY, CLIENT_CA_KEY, COMPONENT_MONGODB, PEER_CA_KEY, PRIVATE_KEY_KEY, admin_profile,
-    admin_secret_name, ca_secret_name, certificate_secret, client_profile, client_secret_name,
-    limited_profile, managed_mongodb_name, mongodb_tls_secret_name, node_profile, selector_labels,
+    CLIENT_CA_KEY, COMPONENT_MONGODB, PEER_CA_KEY, admin_profile, admin_secret_name,
+    ca_secret_name, certificate_secret, client_profile, client_secret_name, limited_profile,
+    managed_mongodb_name, mongodb_tls_secret_name, node_profile, selector_labels,
     with_claims_as_owners, with_spec_metadata,
 };
 
@@ -126,13 +126,8 @@ impl Issuer<'_> {
         secret: &DerivedSecret,
         issued: Option<Issued>,
     ) -> Result<(), Error> {
-        let mut data = secret.data();
-        data.extend(secret.wanted.clone());
-        if let Some(issued) = issued {
-            data.insert(CERTIFICATE_KEY.to_owned(), issued.certificate);
-            data.insert(PRIVATE_KEY_KEY.to_owned(), issued.key);
-        }
-        self.write(name, secret.live.as_deref(), data).await
+        self.write(name, secret.live.as_deref(), secret.next_data(issued))
+            .await
     }
 
     async fn delete(&self, secret: &DerivedSecret) -> Result<(), Error> {

@@ -79,7 +79,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns false if the disruption budget does not allow the step yet.
+    /// Returns false if the disruption budget or the clients of a member do not allow the step yet.
     async fn take(
         &self,
         step: &Step,
@@ -88,6 +88,9 @@ impl Writer<'_> {
     ) -> Result<bool, Error> {
         let (objects, goal) = (self.objects, &self.desired.goal);
         lease.check()?;
+        if !self.drain(step).await? {
+            return Ok(false);
+        }
         match step {
             Step::MarkFounded
             | Step::StartReplacement { .. }

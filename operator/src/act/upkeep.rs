@@ -1,16 +1,13 @@
 //! The writes for which no step has to wait: NetworkPolicy, Services, claims and old ConfigMaps.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt;
 use raftery_plan::{ClusterView, Fence, Plan, Workload};
-use serde_json::json;
 
+use super::draining::returning_label;
 use super::writer::{Writer, worst};
 use crate::api::with_unit;
 use crate::error::Error;
-use crate::kubernetes::version_of;
 use crate::observe::template_of;
 use crate::resources::{
     LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service,
@@ -18,13 +15,15 @@ use crate::resources::{
 };
 
 impl Writer<'_> {
-    /// Tries all of these writes, even if some fail. `version` is the latched one.
+    /// Tries all of these writes, even if some fail. `version` is the latched one, and `teams` are the namespaces
+    /// with RaftUsers.
     pub(crate) async fn keep_up(
         &mut self,
         plan: &Plan,
         view: &ClusterView<'_>,
         workload: &Workload,
         version: Option<&str>,
+        teams: &BTreeSet<String>,
     ) -> Result<(), Error> {
         let (desired, children) = (self.desired, &self.snapshot.children);
         let mut pods = self
@@ -45,6 +44,7 @@ impl Writer<'_> {
         for (ordinal, pod) in &children.pods {
             let set = children.statefulset.as_deref();
             let mut labels = steering::settled_labels(desired, set, pod);
+            labels.extend(returning_label(*ordinal, pod, plan.step.as_ref()));
             let has_data = includes_unready && view.has_readable_data(*ordinal);
             // The Service must select ready pods again before they lose the label.
             if includes_unready || !children.selects_by_data() {
@@ -69,7 +69,7 @@ impl Writer<'_> {
             results.push(self.remove(children.network_policy.as_deref()).await);
         } else if children.foreign_policy.is_none() {
             // In a pod, the client's default namespace is that of the pod.
-            let policy = network_policy(desired, self.objects.client.default_namespace());
+            let policy = network_policy(desired, self.objects.client.default_namespace(), teams);
             results.push(self.apply(children.network_policy.as_deref(), policy).await);
         }
         results.extend([
@@ -79,7 +79,7 @@ impl Writer<'_> {
                 children.client_service.as_deref(),
                 restore::with_notes(
                     &plan.notes,
-                    client_service(desired, includes_unready, fence),
+                    self.with_draining(client_service(desired, includes_unready, fence)),
                 ),
             )
             .await,
@@ -118,23 +118,6 @@ impl Writer<'_> {
             self.retry_creation(set).await;
         }
         worst(results)
-    }
-
-    /// A label without a value is removed.
-    async fn label_pod(&self, pod: &Pod, labels: Vec<(&str, Option<String>)>) -> Result<(), Error> {
-        let changes: BTreeMap<_, _> = labels
-            .into_iter()
-            .filter(|(key, value)| pod.labels().get(*key) != value.as_ref())
-            .collect();
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let patch = json!({"metadata": {"labels": changes}});
-        let (name, version) = (pod.name_any(), version_of(pod));
-        self.objects
-            .patch::<Pod>(&name, &version, patch)
-            .await
-            .map(drop)
     }
 
     fn may_need_template(&self, plan: &Plan, workload: &Workload, hash: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raftery_plan::teams::Verdict;
 use raftery_proto::admin::{DeclareUsersRequest, DeclaredUser};
 use tonic::Request;
 
@@ -9,13 +10,19 @@ use crate::api::{DesiredCluster, UserSpec};
 use crate::error::Error;
 use crate::observe::{CHANGE_TIMEOUT, Passwords, Snapshot};
 use crate::resources::client_profile;
+use crate::teams::Verdicts;
 
 /// Additional time for each password, which the leader must hash.
 const PASSWORD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the declaration for a spec. The certificate of `<name>-client` always has all rights, so
 /// its holders keep working. Without `spec.auth` it is the only user, and the digest is empty.
-pub(crate) fn declaration(desired: &DesiredCluster, passwords: &Passwords) -> DeclareUsersRequest {
+pub(crate) fn declaration(
+    desired: &DesiredCluster,
+    passwords: &Passwords,
+    teams: &Verdicts,
+) -> DeclareUsersRequest {
+    let (granted, kept) = team_users(teams);
     let bytes = |text: &String| text.clone().into_bytes().into();
     let user = |user: &UserSpec| DeclaredUser {
         name: user.name.clone(),
@@ -31,12 +38,38 @@ pub(crate) fn declaration(desired: &DesiredCluster, passwords: &Passwords) -> De
     };
     let auth = desired.spec.auth.as_ref();
     DeclareUsersRequest {
-        users: desired.users().iter().map(user).chain([root]).collect(),
+        users: desired
+            .users()
+            .iter()
+            .chain(&granted)
+            .map(user)
+            .chain([root])
+            .collect(),
+        kept,
         enable: auth.is_some(),
         digest: auth
             .map(|_| passwords.digest.to_string())
             .unwrap_or_default(),
     }
+}
+
+/// Returns the RaftUsers to declare, and the names of those that stay as they are.
+pub(crate) fn team_users(verdicts: &Verdicts) -> (Vec<UserSpec>, Vec<String>) {
+    let (mut granted, mut kept) = (Vec::new(), Vec::new());
+    for (name, (_, verdict)) in verdicts {
+        match verdict {
+            Verdict::Granted { read, write, .. } => granted.push(UserSpec {
+                name: name.clone(),
+                read: read.clone(),
+                write: write.clone(),
+                password_secret_ref: None,
+                secret: None,
+            }),
+            Verdict::Kept => kept.push(name.clone()),
+            Verdict::Refused { .. } => {}
+        }
+    }
+    (granted, kept)
 }
 
 /// Sends a declaration to the leader, which has this ordinal.

@@ -1,8 +1,8 @@
 //! Writes the objects of one cluster.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use raftery_plan::ObjectVersion;
@@ -67,6 +67,27 @@ impl Writer<'_> {
         }
         self.applied.insert(object, (version, state));
         Ok(())
+    }
+
+    /// A label without a value is removed.
+    pub(super) async fn label_pod(
+        &self,
+        pod: &Pod,
+        labels: Vec<(&str, Option<String>)>,
+    ) -> Result<(), Error> {
+        let changes: BTreeMap<_, _> = labels
+            .into_iter()
+            .filter(|(key, value)| pod.labels().get(*key) != value.as_ref())
+            .collect();
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let patch = json!({"metadata": {"labels": changes}});
+        let (name, version) = (pod.name_any(), version_of(pod));
+        self.objects
+            .patch::<Pod>(&name, &version, patch)
+            .await
+            .map(drop)
     }
 
     pub(super) async fn create_secret(&mut self, secret: Secret) -> Result<(), Error> {

@@ -1,18 +1,21 @@
 //! `spec.auth`: the users of a cluster.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::KubeSchema;
+use kube::core::Selector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::invalid::{InvalidSpec, require};
 use super::metadata::Metadata;
-use super::patterns::{KEY_PREFIX, OBJECT_NAME, SECRET_KEY, USER_NAME};
+use super::patterns::{KEY_PREFIX, OBJECT_NAME, SECRET_KEY, TEAM_PREFIX, USER_NAME};
 
 /// The operator reads up to two Secrets for each user, and the leader hashes each password.
 const USERS_MAX: usize = 64;
 
 /// Authentication, and the users that the operator declares.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct AuthSpec {
     /// Each user gets the Secret `<name>-user-<user>` with a certificate, unless
     /// tls.clientCASecretRef is set. An existing user of the same name is adopted.
@@ -20,6 +23,36 @@ pub(crate) struct AuthSpec {
     #[schemars(length(max = USERS_MAX))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) users: Vec<UserSpec>,
+    /// Lets teams get access with a RaftUser in their own namespace. Default: no RaftUser is admitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) raft_users: Option<RaftUsersSpec>,
+}
+
+/// Which RaftUsers are admitted, and to which keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RaftUsersSpec {
+    /// The namespaces whose RaftUsers are admitted. {} selects all namespaces. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace_selector: Option<LabelSelector>,
+    /// The keys of each namespace, such as /teams/{namespace}/. spec.quotas must have a rule with each
+    /// and size for the part before {namespace}.
+    #[schemars(length(max = 128), regex(pattern = TEAM_PREFIX))]
+    pub(crate) prefix: String,
+}
+
+impl RaftUsersSpec {
+    /// Returns `None` if no namespace is selected.
+    pub(crate) fn selector(&self) -> Result<Option<Selector>, InvalidSpec> {
+        let selector = self.namespace_selector.clone().map(Selector::try_from);
+        let invalid = |error| {
+            InvalidSpec::new(
+                "spec.auth.raftUsers.namespaceSelector",
+                format!("is invalid: {error}"),
+            )
+        };
+        selector.transpose().map_err(invalid)
+    }
 }
 
 /// A user and its permissions.

@@ -15,6 +15,7 @@ use super::clients::ClientService;
 use super::defaults::DefaultSection;
 use super::healing::HealingSpec;
 use super::ledger::LedgerSpec;
+use super::maintenance::MaintenanceSpec;
 use super::metadata::Metadata;
 use super::monitoring::MonitoringSpec;
 use super::network::NetworkSpec;
@@ -122,6 +123,10 @@ use super::tls::TlsSpec;
         .message("metadata.name must be a DNS-1035 label: lower-case letters, digits and '-', starting with a letter, ending with a letter or digit")
 )]
 #[x_kube(
+    validation = Rule::new("!has(self.auth) || !has(self.auth.raftUsers) || ((!has(self.clientAccess) || self.clientAccess == 'MutualTLS') && !has(self.tls.clientCASecretRef))")
+        .message("spec.auth.raftUsers requires spec.clientAccess: MutualTLS without spec.tls.clientCASecretRef, because RaftUsers log in with certificates of the operator's CA"),
+    validation = Rule::new("!has(self.auth) || !has(self.auth.raftUsers) || (has(self.quotas) && self.quotas.exists(q, has(q.each) && q.each && has(q.size) && q.prefix + '{namespace}/' == self.auth.raftUsers.prefix))")
+        .message("spec.auth.raftUsers requires a rule in spec.quotas with each: true, a size, and the part of its prefix before {namespace}, so that one team cannot fill the cluster"),
     validation = Rule::new("!has(self.clientAccess) || self.clientAccess == 'MutualTLS' || !has(self.tls.clientCASecretRef)")
         .message("spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate"),
     validation = Rule::new("!has(self.tls.clientCASecretRef) || (has(self.backup) ? has(self.backup.clientSecretRef) : !has(self.bootstrap) || !has(self.bootstrap.backup) || has(self.bootstrap.backup.clientSecretRef))")
@@ -183,6 +188,9 @@ pub(crate) struct RaftClusterSpec {
     /// When members are replaced, and how the operator handles slow members.
     #[serde(default)]
     pub(crate) healing: HealingSpec,
+    /// Weekly windows in which rollouts and moves may begin. Healing, rollbacks and requested restarts
+    /// never wait. Default: they begin at once. A change restarts no pod.
+    pub(crate) maintenance: Option<MaintenanceSpec>,
     /// How members are scored. A change is replicated through the Raft log and needs no restart.
     #[serde(default)]
     pub(crate) scoring: ScoringSpec,

@@ -1,26 +1,27 @@
-//! Generates the CustomResourceDefinition in `crds/`.
+//! Generates the CustomResourceDefinitions in `crds/`.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
     ValidationRule,
 };
-use kube::CustomResourceExt;
+use kube::{CustomResourceExt, ResourceExt};
 
 use super::cluster::RaftCluster;
 use super::patterns::{in_words, with_words};
+use super::user::RaftUser;
 
 /// The pattern of a Kubernetes quantity.
 const QUANTITY_PATTERN: &str = r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$";
 
-/// Returns the CRD: the one that `kube` derives, with four changes.
+/// Returns a CRD: the one that `kube` derives, with four changes.
 /// - The status has a default. Helm and Flux consider an object without a status healthy.
 /// - Quantities get a pattern. Otherwise the API server would accept any text, and creating the
 ///   StatefulSet would fail later. They also take fractions such as `cpu: 0.5`, as in a pod.
 /// - The patterns of texts become validation rules, whose messages are in words.
 /// - No field is nullable. An optional field is either present or absent, so that validation rules
 ///   only need `has()`.
-pub(crate) fn crd() -> CustomResourceDefinition {
-    let mut crd = RaftCluster::crd();
+pub(crate) fn crd<K: CustomResourceExt>() -> CustomResourceDefinition {
+    let mut crd = K::crd();
     for version in &mut crd.spec.versions {
         let schema = version
             .schema
@@ -40,12 +41,16 @@ pub(crate) fn crd() -> CustomResourceDefinition {
     crd
 }
 
-/// Returns the CRD as YAML, with a header that names its source.
-pub fn crd_yaml() -> Result<String, serde_yaml::Error> {
-    let yaml = serde_yaml::to_string(&crd())?;
-    Ok(format!(
-        "# Generated from the Rust types by `make crds`. Do not edit.\n{yaml}"
-    ))
+/// Returns the file name and the YAML of each CRD, with a header that names its source.
+pub fn crd_files() -> [(String, String); 2] {
+    [crd::<RaftCluster>(), crd::<RaftUser>()].map(|crd| {
+        let yaml = serde_yaml::to_string(&crd).expect("a CRD can be converted to YAML");
+        let header = "# Generated from the Rust types by `make crds`. Do not edit.";
+        (
+            format!("{}.yaml", crd.name_any()),
+            format!("{header}\n{yaml}"),
+        )
+    })
 }
 
 fn adjust(schema: &mut JSONSchemaProps) {
@@ -106,8 +111,12 @@ fn quantity() -> JSONSchemaProps {
 mod tests {
     use super::*;
 
+    fn crd_yaml() -> String {
+        crd_files().map(|(_, yaml)| yaml).concat()
+    }
+
     fn spec_schema() -> JSONSchemaProps {
-        let crd = crd();
+        let crd = crd::<RaftCluster>();
         let schema = crd.spec.versions[0].schema.clone().expect("has a schema");
         let root = schema.open_api_v3_schema.expect("has a schema");
         root.properties.expect("has properties")["spec"].clone()
@@ -161,7 +170,7 @@ mod tests {
 
     #[test]
     fn quantities_have_a_pattern() {
-        let yaml = crd_yaml().expect("prints");
+        let yaml = crd_yaml();
         assert_eq!(
             yaml.matches("[numkMGTPE]").count(),
             8,
@@ -171,7 +180,7 @@ mod tests {
 
     #[test]
     fn every_pattern_is_explained_in_words() {
-        let yaml = crd_yaml().expect("prints");
+        let yaml = crd_yaml();
         for line in yaml.lines().map(str::trim) {
             assert!(
                 !line.starts_with("pattern:") || line.contains(" such as "),
@@ -195,17 +204,22 @@ mod tests {
     /// `kubectl apply` copies the whole object into an annotation.
     #[test]
     fn the_crd_fits_into_an_annotation() {
-        assert!(serde_json::to_string(&crd()).expect("prints").len() < 256 << 10);
+        assert!(
+            serde_json::to_string(&crd::<RaftCluster>())
+                .expect("prints")
+                .len()
+                < 256 << 10
+        );
     }
 
     #[test]
     fn no_field_is_nullable() {
-        assert!(!crd_yaml().expect("prints").contains("nullable"));
+        assert!(!crd_yaml().contains("nullable"));
     }
 
     #[test]
     fn integers_have_formats_that_kubernetes_knows() {
-        let yaml = crd_yaml().expect("prints");
+        let yaml = crd_yaml();
         assert!(
             !yaml.contains("format: uint"),
             "Kubernetes warns of unknown formats"

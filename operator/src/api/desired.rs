@@ -2,11 +2,14 @@
 
 use k8s_openapi::api::core::v1::{LimitRangeItem, LocalObjectReference};
 use kube::ResourceExt;
-use raftery_plan::{FailSlowVeto, SKIP_ADMISSION_ANNOTATION, Spec, quotas};
+use raftery_plan::{
+    ACCEPT_SPREAD_ANNOTATION, FailSlowVeto, SKIP_ADMISSION_ANNOTATION, SKIP_QUEUE_ANNOTATION, Spec,
+    quotas,
+};
 use raftery_status::ClientAccess;
 use raftery_status::names::annotations::RESTORE;
 
-use super::auth::UserSpec;
+use super::auth::{RaftUsersSpec, UserSpec};
 use super::bootstrap::RestoreSpec;
 use super::cluster::{RaftCluster, RaftClusterSpec};
 use super::defaults::ClusterDefaults;
@@ -23,8 +26,6 @@ use super::tls::DesiredTls;
 
 const FAIL_SLOW_VETO_ANNOTATION: &str = "raftery.dev/veto-fail-slow";
 const SKIP_COMPARISON_ANNOTATION: &str = "raftery.dev/skip-comparison";
-/// Its value is a generation, so that one which is left behind lets no later change pass.
-pub(crate) const SKIP_QUEUE_ANNOTATION: &str = "raftery.dev/skip-queue";
 
 /// A RaftCluster whose spec is valid in itself.
 #[derive(Clone, Debug)]
@@ -117,10 +118,13 @@ impl DesiredCluster {
         let veto = cluster.annotations().get(FAIL_SLOW_VETO_ANNOTATION);
         let auth = spec.auth.as_ref();
         let users = auth.map(|auth| auth.validate(&cluster.name_any()));
+        let generation = cluster.metadata.generation.unwrap_or_default();
+        let names_generation =
+            |key| cluster.annotations().get(key) == Some(&generation.to_string());
         let goal = Spec {
             name: cluster.name_any(),
             namespace,
-            generation: cluster.metadata.generation.unwrap_or_default(),
+            generation,
             replicas: check_range("spec.replicas", spec.replicas, 0..=9)?.unsigned_abs(),
             storage_class: spec.storage.storage_class_name.clone(),
             paused: spec.paused,
@@ -148,6 +152,9 @@ impl DesiredCluster {
             growth: spec.storage.growth(),
             leaves_cordoned_nodes: healing.leave_cordoned_nodes == Some(true),
             may_start_rollout: true,
+            next_window: None,
+            is_template_urgent: false,
+            accepts_reduced_spread: names_generation(ACCEPT_SPREAD_ANNOTATION),
         };
         let version = spec.version.as_deref();
         Ok(Self {
@@ -163,8 +170,7 @@ impl DesiredCluster {
             restore: status.and_then(|it| it.operator.planner.restore.clone()),
             reset: None,
             abandon_restore: levers.abandon_restore,
-            skips_queue: cluster.annotations().get(SKIP_QUEUE_ANNOTATION)
-                == Some(&goal.generation.to_string()),
+            skips_queue: names_generation(SKIP_QUEUE_ANNOTATION),
             skips_admission: (cluster.annotations().get(SKIP_ADMISSION_ANNOTATION))
                 .is_some_and(|it| it == "true"),
             proven: None,
@@ -222,6 +228,10 @@ impl DesiredCluster {
 
     pub(crate) fn users(&self) -> &[UserSpec] {
         self.spec.auth.as_ref().map_or(&[], |auth| &auth.users)
+    }
+
+    pub(crate) fn raft_users(&self) -> Option<&RaftUsersSpec> {
+        self.spec.auth.as_ref()?.raft_users.as_ref()
     }
 
     /// Returns whether the spec writes or restores a backup.

@@ -1,5 +1,7 @@
 //! `status.operator`: the operator's private notes.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::jiff::Timestamp;
 use raftery_plan::{Notes, backup_stop, mongodb};
 use serde::{Deserialize, Serialize};
@@ -42,6 +44,13 @@ pub(crate) struct OperatorNotes {
     /// The users that may exist in the cluster or have a Secret. The operator cannot list Secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) users: Vec<String>,
+    /// The namespaces of the RaftUsers that the leader last had.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) team_namespaces: BTreeSet<String>,
+    /// The last `spec.backup` whose pod worked.
+    pub(crate) proven_backup: Option<Proven>,
+    /// The last resources with which a managed MongoDB was ready.
+    pub(crate) proven_mongodb: Option<Proven>,
     /// `Done` for a cluster that comes from the build e2a9e84.
     pub(crate) takeover: Option<String>,
     /// Set until a new cluster with `spec.backup` and without `spec.bootstrap` serves clients.
@@ -61,6 +70,16 @@ pub(crate) struct OperatorNotes {
 pub(crate) struct Contender {
     pub(crate) installation: String,
     pub(crate) seen: Timestamp,
+}
+
+/// Settings that have worked, for the rollback of a change.
+#[skip_serializing_none]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Proven {
+    pub(crate) settings: Value,
+    /// The fingerprint of the change that was rolled back, and why.
+    pub(crate) failed: Option<(String, String)>,
 }
 
 /// A version of the node, and the image that contains it.

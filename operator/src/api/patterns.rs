@@ -24,6 +24,8 @@ pub(super) const BACKUP_URL: &str =
     r"^((s3|gs|az)://[-._A-Za-z0-9]+(/[^?#\s]*)?|file:///backup(/[_A-Za-z0-9][-._A-Za-z0-9]*)+/?)$";
 pub(super) const BACKUP_HISTORY: &str = "^[0-9]{4,9}-[0-9a-f]{16}$";
 pub(super) const TIME: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]{1,9})?)?(Z|[-+][0-9]{2}:[0-9]{2})$";
+pub(super) const TIME_OF_DAY: &str = "^([01]?[0-9]|2[0-3]):[0-5][0-9]$";
+pub(super) const TEAM_PREFIX: &str = r"^[^{}]*/\{namespace\}/$";
 pub(super) const VARIABLE_NAME: &str = "^[_A-Za-z][_A-Za-z0-9]*$";
 pub(super) const UPGRADE_DELAY: &str = r"^([Nn]ever|([0-9]{1,5}(\.[0-9]{1,9})?(ms|s|m|h|d)){1,4})$";
 
@@ -71,6 +73,8 @@ pub(super) fn in_words(pattern: &str) -> Option<&'static str> {
             "a history as `raftery backup list` prints it, such as 0001-8e9e05c52164694d"
         }
         TIME => "a time with its zone, such as 2027-01-05T10:00:00Z or 2027-01-05T11:00:00+01:00",
+        TIME_OF_DAY => "a time of day from 00:00 to 23:59",
+        TEAM_PREFIX => "a prefix that ends in /{namespace}/, such as /teams/{namespace}/",
         VARIABLE_NAME => "a name of letters, digits and '_', such as AWS_REGION",
         UPGRADE_DELAY => "a duration such as 0s, 24h or 7d, or never",
         _ => return None,

@@ -207,14 +207,18 @@ fn until_slow_page<K>(
 
 /// Keeps an object that cannot be parsed out of the store. A cluster that needs it asks the API
 /// server, and reports the error.
-fn readable<K: Object>(event: Event<Trimmed<K>>, store: &Store<K>) -> Option<Event<K>> {
+pub(super) fn readable<K: Resource<DynamicType = ()> + Clone>(
+    event: Event<Trimmed<K>>,
+    store: &Store<K>,
+) -> Option<Event<K>> {
     Some(match event {
         Event::Init => Event::Init,
         Event::InitApply(object) => Event::InitApply(object.0.ok()?),
         Event::InitDone => Event::InitDone,
         Event::Apply(Trimmed(Ok(object))) => Event::Apply(object),
         Event::Apply(object) | Event::Delete(object) => {
-            let key = ObjectRef::new(&object.name_any()).within(&object.namespace()?);
+            let mut key = ObjectRef::new(&object.name_any());
+            key.namespace = object.namespace();
             Event::Delete(K::clone(&*store.get(&key)?))
         }
     })

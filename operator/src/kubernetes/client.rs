@@ -13,6 +13,8 @@ use crate::metrics::Metrics;
 
 /// Time limit for a whole request, or for the start of a watch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// A dry run must outlast the webhooks that it waits for. Their timeout is 10 s by default, and at most 30 s.
+const DRY_RUN_FACTOR: u32 = 4;
 
 pub(crate) async fn connect(metrics: Arc<Metrics>) -> Result<Client, kube::Error> {
     let mut config = Config::infer().await.map_err(kube::Error::InferConfig)?;
@@ -38,8 +40,13 @@ pub(crate) fn fence(client: Client, lease: LeaseDeadline) -> Client {
 
 fn limit(client: Client, timeout: Duration, metrics: Arc<Metrics>) -> Client {
     let namespace = client.default_namespace().to_owned();
-    let service = service_fn(move |request| {
+    let service = service_fn(move |request: Request<Body>| {
         metrics.count_api_request();
+        let is_dry_run = request
+            .uri()
+            .query()
+            .is_some_and(|it| it.contains("dryRun="));
+        let timeout = timeout * if is_dry_run { DRY_RUN_FACTOR } else { 1 };
         let sending = tokio::time::timeout(timeout, send(client.clone(), request));
         async move {
             let answer = sending

@@ -18,7 +18,7 @@ const ANNOTATION_BYTES_MAX: usize = 32 * 1024;
 
 /// An object without its large parts, or only its identity if it cannot be parsed.
 #[derive(Clone, Debug)]
-pub(super) struct Trimmed<K>(pub(super) Result<K, ObjectMeta>);
+pub(crate) struct Trimmed<K>(pub(super) Result<K, ObjectMeta>);
 
 impl<'de, K: DeserializeOwned + Resource<DynamicType = ()>> Deserialize<'de> for Trimmed<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

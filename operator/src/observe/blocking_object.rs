@@ -15,8 +15,8 @@ use crate::resources::{owner_reference, selector_labels};
 
 /// What identifies the objects of one component of a RaftCluster.
 pub(crate) struct Owner {
-    pub(super) reference: OwnerReference,
-    labels: BTreeMap<String, String>,
+    pub(crate) reference: OwnerReference,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// An existing Kubernetes object with a name that the RaftCluster needs, which the operator must

@@ -222,7 +222,18 @@ impl DerivedSecret {
         self.live.as_deref().map(data_of).unwrap_or_default()
     }
 
-    fn observe(&self) -> certificates::Secret {
+    /// Returns what it should contain. Without a new certificate, the present one stays.
+    pub(crate) fn next_data(&self, issued: Option<Issued>) -> SecretData {
+        let mut data = self.data();
+        data.extend(self.wanted.clone());
+        if let Some(issued) = issued {
+            data.insert(CERTIFICATE_KEY.to_owned(), issued.certificate);
+            data.insert(PRIVATE_KEY_KEY.to_owned(), issued.key);
+        }
+        data
+    }
+
+    pub(crate) fn observe(&self) -> certificates::Secret {
         let data = self.data();
         let text = |key: &str| data.get(key).cloned().unwrap_or_default();
         let pem = Issued {

@@ -94,6 +94,10 @@ impl ObservedMongodb {
                 .or(owner.check(seen.statefulset.as_deref()))
                 .or(owner.check(seen.network_policy.as_deref()))
                 .or(owner.check(seen.tls_secret.as_deref()));
+            // The Secret of a deleted PVC is about to go, and nothing tells the operator when it has.
+            if let Some(secret) = secret.as_ref().filter(|_| seen.blocking.is_some()) {
+                secrets.forget(&secret.name_any());
+            }
             seen.secret = secret;
         } else {
             seen.claim = objects.cached(&cache.claims, &name);
@@ -169,7 +173,7 @@ impl ObservedMongodb {
     }
 
     /// Returns `None` until Kubernetes has noticed the StatefulSet's template.
-    fn is_pod_current(&self) -> Option<bool> {
+    pub(crate) fn is_pod_current(&self) -> Option<bool> {
         let (set, pod) = (self.statefulset.as_ref()?, self.pod.as_ref()?);
         let status = set.status.as_ref();
         let status = status.filter(|it| it.observed_generation == set.metadata.generation)?;

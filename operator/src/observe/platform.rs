@@ -14,9 +14,10 @@ use super::claims::volume_of;
 use super::machine::{is_bound_to_cordoned, read_volume};
 use super::node_watch::watch_nodes;
 use super::pod::node_name;
+use super::probe::Probe;
 use super::snapshot::Snapshot;
-use super::topology::{self, Nodes};
-use crate::api::{DesiredCluster, PodSettings};
+use super::topology::{self, NodeTraits, Nodes};
+use crate::api::DesiredCluster;
 use crate::error::{Error, format_error_chain};
 use crate::kubernetes::Objects;
 
@@ -53,31 +54,32 @@ impl Platform {
         }
     }
 
-    /// Returns false if the node of a running pod would not take a pod with these rules, and no other
+    /// Returns false if the node of a running pod would not take the pod of this dry run, and no other
     /// node that would is known to reach the volumes of `successor`.
+    ///
+    /// An autoscaler adds a larger node only for a pod that waits. So with `is_spare`, a pod that is merely too large
+    /// counts as taken if its volumes could follow it.
     pub(crate) async fn has_node(
         &self,
-        client: &Client,
-        objects: Objects<'_>,
-        running: &Pod,
-        successor: &Pod,
-        pod: &PodSettings,
+        (client, objects): (&Client, Objects<'_>),
+        (running, successor): (&Pod, &Pod),
+        probe: &Probe,
+        is_spare: bool,
     ) -> bool {
-        let nodes = self.nodes(client).await;
-        let stays = |name: &str| {
-            nodes
-                .borrow()
-                .get(name)
-                .is_none_or(|it| it.takes(name, pod))
-        };
-        if node_name(running).is_none_or(stays) {
+        let (nodes, pod) = (self.nodes(client).await, &*probe.placement);
+        let takes =
+            |name: &str, it: &NodeTraits| it.takes(name, pod) && it.is_large_enough(probe.requests);
+        let stays = |name: &&str| nodes.borrow().get(*name).is_none_or(|it| takes(name, it));
+        let Some(own) = node_name(running).filter(|name| !stays(name)) else {
             return true;
-        }
+        };
         let Ok(selectors) = volume_selectors(objects, successor).await else {
             return false;
         };
+        let may_grow = is_spare && !selectors.iter().any(|it| topology::is_pinned(it, own));
         nodes.borrow().iter().any(|(name, node)| {
-            node.takes(name, pod) && selectors.iter().all(|it| node.matches(name, it))
+            (takes(name, node) || (may_grow && node.takes(name, pod)))
+                && selectors.iter().all(|it| node.matches(name, it))
         })
     }
 

@@ -12,6 +12,7 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::resource_quotas::why_not_fitting;
+use super::topology::Size;
 use crate::api::PodSettings;
 use crate::error::{Error, format_error_chain};
 use crate::kubernetes::{Objects, Pace};
@@ -21,6 +22,8 @@ use crate::template::fingerprint;
 /// No pod is stopped because of an older answer.
 const URGENT_AGE_MAX: Duration = Duration::from_secs(5);
 const AGE_MAX: Duration = Duration::from_secs(300);
+/// A refusal is reused for this many times its own duration, so that a webhook that hangs rarely delays healing.
+const PAUSE_FACTOR: u32 = 6;
 /// Controllers add these to the labels of a template.
 const CONTROLLER_LABELS: [&str; 4] = [
     "statefulset.kubernetes.io/pod-name",
@@ -34,12 +37,15 @@ const NO_DRY_RUN: [&str; 2] = ["cannot create resource", "does not support dry r
 /// The result of a dry run.
 #[derive(Clone, Default)]
 pub(crate) struct Probe {
+    /// Also set if the API server gave no verdict, but may give one later.
     pub(crate) refusal: Option<String>,
-    /// Why the API server gave no verdict.
+    /// Why the API server will never give a verdict.
     pub(crate) unavailable: Option<String>,
     /// The scheduling rules of the admitted pod. If the API server returned no pod, those of the
     /// template, with the tolerations that the running pod got.
     pub(crate) placement: Box<PodSettings>,
+    pub(crate) requests: Size,
+    took: Duration,
 }
 
 /// The recent results for one cluster, by the fingerprint of both pods.
@@ -62,14 +68,16 @@ impl Probes {
         if let Some((at, probe)) = self.0.get(&key) {
             // Many clusters may wait for the end of a refusal.
             let is_due = match probe.refusal {
-                Some(_) => pace.is_due(&key, *at),
+                Some(_) => pace.is_due(&key, *at) && at.elapsed() >= probe.took * PAUSE_FACTOR,
                 None => is_urgent,
             };
             if !is_due || at.elapsed() < URGENT_AGE_MAX {
                 return probe.clone();
             }
         }
-        let probe = dry_run(objects, &pod, running).await;
+        let began = Instant::now();
+        let mut probe = dry_run(objects, &pod, running).await;
+        probe.took = began.elapsed();
         self.0.insert(key, (Instant::now(), probe.clone()));
         probe
     }
@@ -88,6 +96,7 @@ pub(crate) fn placement_of(pod: Option<&PodSpec>) -> Box<PodSettings> {
 async fn dry_run(objects: Objects<'_>, pod: &Pod, running: &Pod) -> Probe {
     let mut probe = Probe {
         placement: placement_of(pod.spec.as_ref()),
+        requests: Size::requested_by(pod.spec.as_ref()),
         ..Probe::default()
     };
     let granted = running.spec.iter().flat_map(|it| &it.tolerations).flatten();
@@ -95,20 +104,29 @@ async fn dry_run(objects: Objects<'_>, pod: &Pod, running: &Pod) -> Probe {
     match objects.dry_run().create_and_read::<Pod>(json!(pod)).await {
         Ok(admitted) => {
             let spec: Option<PodSpec> = serde_json::from_value(admitted["spec"].clone()).ok();
-            probe.placement = placement_of(spec.as_ref().or(pod.spec.as_ref()));
+            let spec = spec.as_ref().or(pod.spec.as_ref());
+            (probe.placement, probe.requests) = (placement_of(spec), Size::requested_by(spec));
         }
         // Quotas are checked last, so everything else has admitted the pod.
         Err(Error::Api { message, .. }) if message.contains("exceeded quota: ") => {
             probe.refusal = why_not_fitting(objects, &message, pod, &running.name_any()).await;
         }
+        Err(error) if matches!(&error, Error::Api { message, .. } if NO_DRY_RUN.iter().any(|it| message.contains(it))) =>
+        {
+            probe.unavailable = Some(format_error_chain(&error));
+        }
         // A webhook that is down also keeps real pods from being created.
         Err(Error::Api { code, message, .. })
-            if (matches!(code, 400 | 403 | 422) || message.contains("webhook"))
-                && !NO_DRY_RUN.iter().any(|it| message.contains(it)) =>
+            if matches!(code, 400 | 403 | 422) || message.contains("webhook") =>
         {
             probe.refusal = Some(message);
         }
-        Err(error) => probe.unavailable = Some(format_error_chain(&error)),
+        Err(error) => {
+            let error = format_error_chain(&error);
+            probe.refusal = Some(format!(
+                "its dry run got no verdict, and is repeated: {error}"
+            ));
+        }
     }
     probe
 }

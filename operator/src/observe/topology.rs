@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Taint,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use raftery_plan::Place;
 
 use super::node_labels::{LabelPool, Labels};
-use crate::api::PodSettings;
-use crate::resources::ZONE_LABEL;
+use crate::api::{PodSettings, parse_millis};
+use crate::resources::{HOSTNAME_LABEL, ZONE_LABEL};
 
 const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 /// A cordon, Karpenter since and before 1.0, and the Cluster Autoscaler. Its taint for mere
@@ -27,12 +28,36 @@ const PLACES_PER_ZONE_MAX: usize = 10;
 /// By name.
 pub(super) type Nodes = BTreeMap<String, NodeTraits>;
 
+/// Thousandths of a core and of a byte. They are 0 if they are unknown.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct Size([i64; 2]);
+
+impl Size {
+    const RESOURCES: [&str; 2] = ["cpu", "memory"];
+
+    /// Kubernetes takes the limit for a missing request.
+    pub(super) fn requested_by(pod: Option<&PodSpec>) -> Self {
+        Self(Self::RESOURCES.map(|name| {
+            let containers = pod.iter().flat_map(|it| &it.containers);
+            let amounts = containers.flat_map(|it| &it.resources).filter_map(|it| {
+                amount(it.requests.as_ref(), name).or(amount(it.limits.as_ref(), name))
+            });
+            amounts.fold(0, i64::saturating_add)
+        }))
+    }
+}
+
+fn amount(amounts: Option<&BTreeMap<String, Quantity>>, name: &str) -> Option<i64> {
+    Some(parse_millis(&amounts?.get(name)?.0).unwrap_or(i64::MAX))
+}
+
 /// The parts of a Node that decide which pods it takes.
 #[derive(Clone, PartialEq)]
 pub(super) struct NodeTraits {
     labels: Labels,
     /// Those that keep pods away. Kubernetes also taints nodes that are not ready.
     taints: Vec<Taint>,
+    allocatable: Size,
     is_deleted: bool,
 }
 
@@ -51,9 +76,11 @@ impl NodeTraits {
             effect: "NoSchedule".to_owned(),
             ..Taint::default()
         }));
+        let allocatable = node.status.as_ref().and_then(|it| it.allocatable.as_ref());
         Self {
             labels: pool.share(node.labels()),
             taints,
+            allocatable: Size(Size::RESOURCES.map(|it| amount(allocatable, it).unwrap_or(0))),
             is_deleted: node.metadata.deletion_timestamp.is_some(),
         }
     }
@@ -71,6 +98,12 @@ impl NodeTraits {
         !self.is_draining()
             && self.taints.iter().all(|it| tolerates(pod, it))
             && self.is_selected(name, pod)
+    }
+
+    /// Returns whether the pod would fit if the node were empty.
+    pub(super) fn is_large_enough(&self, requests: Size) -> bool {
+        let mut amounts = self.allocatable.0.into_iter().zip(requests.0);
+        amounts.all(|(has, needs)| has == 0 || needs <= has)
     }
 
     /// Evaluates the node selector and the required node affinity of a pod.
@@ -96,6 +129,18 @@ impl NodeTraits {
         };
         selector.node_selector_terms.iter().any(matches)
     }
+}
+
+/// Returns whether the node affinity of a volume names this node, so that no future node could use the volume.
+pub(super) fn is_pinned(selector: &NodeSelector, node: &str) -> bool {
+    let terms = selector.node_selector_terms.iter();
+    let mut rules = terms.flat_map(|it| {
+        it.match_expressions
+            .iter()
+            .chain(&it.match_fields)
+            .flatten()
+    });
+    rules.any(|it| it.key == HOSTNAME_LABEL || it.values.iter().flatten().any(|it| it == node))
 }
 
 /// Returns the draining nodes that these pods should leave. A successor that tolerates the drain

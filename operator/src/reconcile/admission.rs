@@ -4,15 +4,17 @@
 use std::time::{Duration, SystemTime};
 
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use raftery_plan::mongodb::{self, growth};
 use raftery_plan::{Plan, Step};
 use raftery_status::names::conditions::BACKUP_CURRENT;
 
 use super::pass::Pass;
-use crate::api::{DesiredCluster, PodSettings};
+use super::rollback::BACKUP_BROKEN_AFTER;
+use crate::api::DesiredCluster;
 use crate::backup::BackupPlan;
+use crate::error::format_error_chain;
 use crate::events;
 use crate::kubernetes::Objects;
 use crate::observe::{ObservedMongodb, Probe, Snapshot, placement_of, successor, template_of};
@@ -25,8 +27,6 @@ use crate::template::Template;
 
 /// This long before MongoDB's certificates expire, their renewal is a repair that nothing holds up.
 const RENEWAL_MARGIN: Duration = Duration::from_hours(24);
-/// A running backup counts as broken after errors for this long. Shorter ones usually pass by themselves.
-const BACKUP_BROKEN_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
 impl Pass<'_> {
     /// Notes the scheduling rules that a member's pod with the template of the spec has after admission.
@@ -125,8 +125,9 @@ impl Pass<'_> {
         let Some(probe) = result else {
             return;
         };
+        let is_spare = !restores && desired.goal.replicas >= 3;
         for (ordinal, pod) in &snapshot.children.pods {
-            if !self.has_node(pod, pod, &probe.placement).await {
+            if !self.has_node((pod, pod), &probe, is_spare).await {
                 snapshot.admission.stranded.insert(*ordinal);
             }
         }
@@ -171,6 +172,7 @@ impl Pass<'_> {
         }
         if backup.held.is_none() {
             backup.held = self.why_keep(desired, &next.spec.template, pod).await;
+            backup.is_change_refused = backup.held.is_some() && !restores;
         }
     }
 
@@ -252,15 +254,23 @@ impl Pass<'_> {
             return None;
         }
         let probe = self.probe(next, running, true).await;
-        let next = Box::new(successor(next, running));
-        match &probe.refusal {
-            Some(refusal) => Some(format!("a new pod would be refused: {refusal}")),
-            None if self.has_node(running, &next, &probe.placement).await => None,
-            None => Some(
-                "labels or taints keep a new pod off each Kubernetes node that can use its volumes"
-                    .to_owned(),
-            ),
+        if let Some(refusal) = &probe.refusal {
+            return Some(format!("a new pod would be refused: {refusal}"));
         }
+        let next = Box::new(successor(next, running));
+        let volumes = next.spec.iter().flat_map(|it| &it.volumes).flatten();
+        for name in Vec::from_iter(
+            volumes.filter_map(|it| Some(&it.persistent_volume_claim.as_ref()?.claim_name)),
+        ) {
+            match self.objects.find(&self.cache.claims, name).await {
+                Ok(Some(_)) => {}
+                Ok(None) => return Some(format!("PVC {name} does not exist")),
+                Err(error) => return Some(format_error_chain(&error)),
+            }
+        }
+        (!self.has_node((running, &next), &probe, false).await).then(|| {
+            "its requests, labels or taints keep a new pod off each Kubernetes node that can use its volumes".to_owned()
+        })
     }
 
     async fn probe(&mut self, next: &PodTemplateSpec, running: &Pod, is_urgent: bool) -> Probe {
@@ -277,9 +287,9 @@ impl Pass<'_> {
         probe
     }
 
-    async fn has_node(&self, running: &Pod, next: &Pod, placement: &PodSettings) -> bool {
+    async fn has_node(&self, pods: (&Pod, &Pod), probe: &Probe, is_spare: bool) -> bool {
         let (platform, client) = (&self.context.fleet.platform, &self.context.client);
-        Box::pin(platform.has_node(client, self.objects, running, next, placement)).await
+        Box::pin(platform.has_node((client, self.objects), pods, probe, is_spare)).await
     }
 }
 

@@ -75,7 +75,7 @@ async fn only_a_due_restart_causes_a_dry_run() {
 }
 
 #[tokio::test]
-async fn only_a_verdict_of_admission_holds_a_rollout() {
+async fn only_a_lasting_lack_of_dry_runs_lets_a_rollout_pass() {
     for (code, message, begins) in [
         (403, "maximum memory usage per Container is 1Gi", false),
         (400, "admission webhook \"a\" denied the request", false),
@@ -86,6 +86,9 @@ async fn only_a_verdict_of_admission_holds_a_rollout() {
             true,
         ),
         (403, NO_PERMISSION, true),
+        (429, "too many requests", false),
+        (503, "the server is shutting down", false),
+        (504, "the request did not complete", false),
     ] {
         let mut world = World::running(&json!({})).await;
         world.api.refuse_pods(code, message);
@@ -103,6 +106,51 @@ async fn only_a_verdict_of_admission_holds_a_rollout() {
             world.api.patch(DEMO, &patch);
             assert!(plan_rollout(&mut world).await.1);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_is_too_small_takes_no_pod() {
+    // Each row has the request, the label to which the volumes are bound, and the number of members.
+    for (cpu, key, replicas, begins) in [
+        ("500m", "kubernetes.io/hostname", 3, true),
+        ("500", "kubernetes.io/hostname", 3, false),
+        ("500", "zone", 3, true),
+        ("500", "zone", 1, false),
+    ] {
+        let mut world = World::running(&json!({"resources": {"requests": {"cpu": cpu}}})).await;
+        let metadata = json!({"name": "n", "labels": {key: "a"}});
+        let node =
+            json!({"metadata": metadata, "status": {"allocatable": {"cpu": "2", "memory": "1Gi"}}});
+        world.api.put("/api/v1/nodes/n", node);
+        let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": ["a"]}]});
+        let volume = json!({"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+        world.bind_claims();
+        for ordinal in 0..3 {
+            (world.api).put(
+                &format!("/api/v1/persistentvolumes/pv-{ordinal}"),
+                volume.clone(),
+            );
+            (world.api).patch(
+                &format!("{CORE}/pods/demo-{ordinal}"),
+                &json!({"spec": {"nodeName": "n"}}),
+            );
+        }
+        world.operator.context.fleet = Arc::default();
+        let single: fn(&mut Model, &str) = |model, hash| {
+            *model = Model::founded(1);
+            model.set_template(hash);
+        };
+        let (plan, has_begun) = plan_after(
+            &mut world,
+            if replicas == 1 {
+                single
+            } else {
+                Model::set_template
+            },
+        )
+        .await;
+        assert_eq!(has_begun, begins, "{cpu} {key} {replicas}: {plan}");
     }
 }
 

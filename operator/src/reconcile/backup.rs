@@ -82,7 +82,7 @@ impl Pass<'_> {
             stop,
             may_be_reconnecting: may_be_reconnecting(snapshot, &self.status, Timestamp::now()),
             planned: seen.map(|seen| (backup::plan(desired, &seen, &members, image), seen)),
-            held: None,
+            ..BackupInputs::default()
         }
     }
 }

@@ -376,6 +376,19 @@ async fn a_refused_successor_holds_only_a_working_backup() {
     assert!(command(&world).contains("--retention=86400s"));
 }
 
+#[tokio::test]
+async fn a_missing_pvc_keeps_the_working_pod() {
+    let model = Model::founded(3);
+    let (mut world, before) = with_backup_pod(&model).await;
+    (world.api).patch(
+        DEMO,
+        &json!({"spec": {"backup": {"scratchClaimName": "typo"}}}),
+    );
+    run(&mut world, &model, Some(following(1, &[]))).await;
+    assert_condition(&world, "NeedsAttention", "PVC typo does not exist");
+    assert_eq!(world.object(&deployment_path())["spec"], before);
+}
+
 /// Lets each condition have had its status for five minutes.
 fn age_conditions(world: &World) {
     let mut all = world.object(DEMO)["status"]["conditions"].take();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
+use kube::Resource;
 use raftery_plan::certificates::{self, Plan, Settings, Step};
 use serde_json::json;
 use tracing::info;
@@ -95,6 +96,7 @@ impl Pass<'_> {
             inherit_access(&mut desired);
         }
         let credentials = self.read_credentials(&desired).await?;
+        (self.context.teams).publish(self.cluster.meta(), None, self.issuing(&desired));
         let snapshot = Snapshot::read(
             self.objects,
             self.cache,

@@ -40,6 +40,7 @@ impl Pass<'_> {
         if is_news && !self.memory.answers.confirm() {
             return Ok(Duration::ZERO);
         }
+        self.offer_to_teams(&prepared.desired, &prepared.users, false);
         let workload = plan
             .workload
             .as_ref()
@@ -77,9 +78,13 @@ impl Pass<'_> {
         let mut is_taken = self.advance(prepared, workload, &view).await;
         if declares {
             let (desired, snapshot) = (&prepared.desired, &prepared.snapshot);
-            is_taken |= self
+            if self
                 .keep_users(desired, snapshot, &view, &prepared.users)
-                .await;
+                .await
+            {
+                self.offer_to_teams(desired, &prepared.users, true);
+                is_taken = true;
+            }
         }
         if sets_quotas {
             is_taken |= self.keep_quotas(prepared, &view).await;
@@ -251,7 +256,13 @@ impl Pass<'_> {
                 .map(|release| &*release.version);
             let result = self
                 .writer(prepared)
-                .keep_up(&prepared.plan, view, workload, version)
+                .keep_up(
+                    &prepared.plan,
+                    view,
+                    workload,
+                    version,
+                    &prepared.notes.team_namespaces,
+                )
                 .await;
             record(&mut self.memory.upkeep_failure, result);
         }
@@ -331,7 +342,7 @@ impl Pass<'_> {
     /// node is cordoned.
     fn longest_rest(&self, prepared: &Prepared) -> Duration {
         let goal = &prepared.desired.goal;
-        let polls = prepared.plan.only_awaits_slot()
+        let polls = (prepared.plan.only_awaits_slot() && !prepared.plan.only_awaits_window)
             || goal.leaves_cordoned_nodes
             || prepared.plan.notes.spread.wants_move();
         let rest = if polls && !self.pace.is_stretched() {

@@ -11,6 +11,7 @@ use raftery_plan::{Plan, Step, certificates, mongodb};
 use tracing::warn;
 
 use crate::act::Applied;
+use crate::api::DesiredCluster;
 use crate::error::Error;
 use crate::kubernetes::{Answers, Pace};
 use crate::observe::{
@@ -84,6 +85,8 @@ pub(super) struct Memory {
     pub(super) lacks_dry_run: bool,
     /// The hash of the template that the backup and MongoDB follow.
     proven_template: Option<String>,
+    /// The fingerprint of the settings of the backup and of MongoDB that are in force.
+    settings: String,
     pub(super) limit_ranges: Vec<LimitRangeItem>,
     limit_ranges_read: Option<Instant>,
     /// Since when the Lease of the installation that manages the cluster has looked abandoned.
@@ -217,6 +220,18 @@ impl Memory {
         if self.proven_template.as_ref() != hash {
             (self.proven_template, self.settled) = (hash.cloned(), None);
         }
+    }
+
+    /// A rollback changes these settings, although the generation stays.
+    pub(super) fn note_settings(&mut self, desired: &DesiredCluster) {
+        let settings = fingerprint(&(&desired.spec.backup, &desired.spec.ledger));
+        if self.settings != settings {
+            (self.settings, self.settled) = (settings, None);
+        }
+    }
+
+    pub(super) fn unsettle(&mut self) {
+        self.settled = None;
     }
 
     /// Returns whether nothing has changed since this plan needed no more writes.

@@ -441,3 +441,30 @@ async fn an_offline_expansion_restarts_the_pod_once() {
     start_pod(&mut world, ready()).await;
     assert!(world.api.get(POD).is_some());
 }
+
+#[tokio::test]
+async fn resources_that_stop_mongodb_are_rolled_back() {
+    let mut world = serving(&json!({})).await;
+    let cpu =
+        |world: &World| world.container("demo-mongodb")["resources"]["requests"]["cpu"].take();
+    let (before, typo) = (
+        cpu(&world),
+        json!({"resources": {"requests": {"cpu": "500"}}}),
+    );
+    world.edit(DEMO, json!({"spec": managed(&typo)})).await;
+    for retry in [1, 2] {
+        let pending = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no cpu"});
+        start_pod(&mut world, json!({"conditions": [pending]})).await;
+        assert_eq!(cpu(&world), "500", "a new pod gets some time");
+        let created = Timestamp::now() - std::time::Duration::from_secs(300);
+        (world.edit(POD, json!({"metadata": {"creationTimestamp": created}}))).await;
+        assert_eq!(cpu(&world), before);
+        start_pod(&mut world, ready()).await;
+        let (reason, message) = world.stalled("demo");
+        assert!(
+            reason == "RolloutFailed" && message.contains("no cpu"),
+            "{message}"
+        );
+        world.edit(DEMO, restart(retry)).await;
+    }
+}

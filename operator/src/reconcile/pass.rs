@@ -22,6 +22,7 @@ use crate::images::Images;
 use crate::kubernetes::{Cache, LeaseDeadline, Objects, Pace, WatchedCluster, version_of};
 use crate::metrics::Metrics;
 use crate::status::{self, Problem};
+use crate::teams::Directory;
 
 /// What all reconciliations share.
 #[derive(Clone)]
@@ -38,6 +39,7 @@ pub(crate) struct Context {
     /// The limit on concurrent rollouts, or 0.
     pub(crate) rollouts_max: usize,
     pub(crate) fleet: Arc<Fleet>,
+    pub(crate) teams: Arc<Directory>,
     pub(crate) metrics: Arc<Metrics>,
 }
 

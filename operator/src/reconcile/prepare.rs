@@ -9,10 +9,12 @@ use tracing::debug;
 use super::admission::explain;
 use super::memory::{DryRun, record};
 use super::pass::Pass;
+use super::rollback::{self, Change};
 use super::target::{
     forget_old_templates, has_members, latch, latch_images, proven_settings, running_template,
     wanted_template,
 };
+use super::window;
 use crate::act::apply;
 use crate::api::{
     AfterDisaster, BackupJob, COMPACTION_CHOICE, DesiredCluster, OperatorNotes, RolloutStatus,
@@ -33,7 +35,8 @@ pub(super) struct Prepared {
     /// `None` if it could not be read.
     pub(super) mongodb: Option<ObservedMongodb>,
     pub(super) mongodb_plan: raftery_plan::mongodb::Plan,
-    /// The template of the spec, or the one that runs if the spec cannot be applied.
+    /// The template of the spec, or the one that runs if the spec cannot be applied. Outside the maintenance windows,
+    /// it may have only a part of the spec's changes, which also counts as refused.
     pub(super) template: Template,
     pub(super) is_template_refused: bool,
     pub(super) notes: OperatorNotes,
@@ -55,6 +58,8 @@ impl Pass<'_> {
     ) -> Result<Result<Prepared, Problem>, Error> {
         let known = self.status.notes();
         self.complete(&mut desired).await;
+        let [backup_change, mongodb_change] = Change::begin(&mut desired, &self.status.operator);
+        let windows = window::find_next(&mut desired, Timestamp::now());
         self.read_cordoned(&desired).await;
         let mut mongodb = self.read_mongodb(&desired).await;
         let backup = self.read_backup(&desired).await;
@@ -86,10 +91,15 @@ impl Pass<'_> {
         let view = snapshot.view(&desired, &known);
         let wanted = self.hold_back_access(&view, wanted, running.as_ref());
         notes.users = self.noted_users(&view, &snapshot);
+        self.note_team_namespaces(&view, &mut notes);
         notes.restores_own_backup = (notes.restores_own_backup || desired.restores_own_backup())
             && view.leader.is_none_or(|leader| !leader.identity.open);
         let mongodb_plan =
             Box::pin(self.plan_mongodb(&desired, &view, mongodb.as_ref(), &mut notes)).await;
+        let (whole, wanted) = (
+            wanted.hash.clone(),
+            window::defer(&mut desired, &snapshot, &known, &wanted),
+        );
         snapshot
             .children
             .find_config_map(self.objects, &desired, &wanted.hash)
@@ -99,7 +109,8 @@ impl Pass<'_> {
         }
         forget_old_templates(&mut snapshot, &notes, running.as_ref());
         let checked = (self.check_release(&desired, &snapshot, &wanted, running.as_ref()))
-            .and_then(|()| self.check_retention(&desired, &snapshot));
+            .and_then(|()| self.check_retention(&desired, &snapshot))
+            .and_then(|()| windows.map_err(|error| self.invalid_spec(error)));
         let checked = match checked {
             Ok(()) => self.validate(&desired, &snapshot, &wanted).await?,
             refused => refused,
@@ -130,6 +141,16 @@ impl Pass<'_> {
         let proven = notes.release.as_ref().unwrap_or(&release);
         let mut backup = self.plan_backup(&desired, &snapshot, backup, proven, &template.inputs);
         Box::pin(self.check_backup(&desired, &snapshot, &mut backup)).await;
+        let is_served = snapshot
+            .view(&desired, &self.status.notes())
+            .leader
+            .is_some();
+        let evidence = rollback::of_backup(&desired, &backup, is_served);
+        let backup_failure = backup_change.finish(&desired, &mut notes.proven_backup, evidence);
+        backup.is_rolled_back = backup_failure.is_some();
+        let evidence = rollback::of_mongodb(&desired, mongodb.as_ref(), &mongodb_plan);
+        let mongodb_failure = mongodb_change.finish(&desired, &mut notes.proven_mongodb, evidence);
+        self.memory.note_settings(&desired);
         snapshot.observed.restore = self.observe_restore(&desired, &snapshot, &backup, &template);
         desired.goal.backup_revision = backup.status.as_ref().and_then(|it| it.revision);
         desired.goal.stop_awaits_backup = backup.stop.is_some_and(|it| it.keeps_members());
@@ -146,7 +167,7 @@ impl Pass<'_> {
         desired.steering.clone_from(&plan.notes.spread.steering);
         desired.reset = plan.notes.reset_for_pods().cloned();
         debug!(%plan, "planned");
-        let is_template_refused = refusal.is_some();
+        let is_template_refused = template.hash != whole || refusal.is_some();
         if plan.notes.founded && plan.is_rolled_out && !is_template_refused {
             notes.release = Some(release);
             let inherited = desired.spec.inherited_metadata.clone();
@@ -162,14 +183,17 @@ impl Pass<'_> {
             taken,
             self.note_owner(&mut notes, now),
             policy,
+            backup_failure,
+            mongodb_failure,
         ]
         .into_iter()
         .flatten()
         .collect();
+        let teams = self.admit_teams(&desired, &snapshot, &plan);
         Ok(Ok(Prepared {
             rollout: self.rollout_status(&plan, admission.err()),
             certificates: self.plan_certificates(&desired, &snapshot),
-            users: self.plan_users(&desired, &snapshot, &plan, passwords),
+            users: self.plan_users(&desired, &snapshot, &plan, passwords, teams),
             desired,
             snapshot,
             mongodb,

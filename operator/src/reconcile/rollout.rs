@@ -84,7 +84,8 @@ impl Pass<'_> {
                 waiting_for: Vec::new(),
             });
         }
-        let mut waiting_for = holders.filter(|_| plan.notes.wants_slot())?;
+        let mut waiting_for =
+            holders.filter(|_| plan.notes.wants_slot() && !plan.only_awaits_window)?;
         waiting_for.truncate(NAMES_MAX);
         let is_recent = (self.memory.status_written).is_some_and(|at| at.elapsed() < NAMES_AGE_MAX);
         let known = self.status.rollout.clone();

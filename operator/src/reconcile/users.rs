@@ -1,4 +1,6 @@
-//! Keeps the users of a cluster as `spec.auth` says. A failure here never ends the reconciliation.
+//! Keeps the users of a cluster as `spec.auth` and its RaftUsers say. A failure here never ends the reconciliation.
+
+use std::sync::Arc;
 
 use raftery_plan::ClusterView;
 use raftery_plan::certificates::{ClientSecret, Holder};
@@ -7,12 +9,13 @@ use tracing::info;
 
 use super::memory::{is_due, record};
 use super::pass::Pass;
-use crate::act::{declaration, declare_users};
+use crate::act::{declaration, declare_users, team_users};
 use crate::api::{ClientAccess, DesiredCluster};
 use crate::events;
 use crate::observe::{Passwords, Snapshot};
 use crate::status::UsersInputs;
-use crate::template::Template;
+use crate::teams::Verdicts;
+use crate::template::{Template, fingerprint};
 
 impl Pass<'_> {
     pub(super) fn plan_users(
@@ -20,8 +23,13 @@ impl Pass<'_> {
         desired: &DesiredCluster,
         snapshot: &Snapshot,
         main: &raftery_plan::Plan,
-        passwords: Passwords,
+        mut passwords: Passwords,
+        teams: Arc<Verdicts>,
     ) -> UsersInputs {
+        let (granted, kept) = team_users(&teams);
+        if !granted.is_empty() || !kept.is_empty() {
+            passwords.digest.spec = fingerprint(&(&passwords.digest.spec, granted, kept));
+        }
         let is_mutual = |access| access == ClientAccess::MutualTls;
         let inputs = Inputs {
             digest: passwords.digest.clone(),
@@ -35,7 +43,11 @@ impl Pass<'_> {
         if plan.step_kind().is_none() {
             self.memory.users_failure = None;
         }
-        UsersInputs { plan, passwords }
+        UsersInputs {
+            plan,
+            passwords,
+            teams,
+        }
     }
 
     /// Returns the users to note. A former one stays until it and its Secret are known to be gone.
@@ -111,7 +123,7 @@ impl Pass<'_> {
         let (Some(kind), Some(leader)) = (users.plan.step_kind(), view.leader) else {
             return false;
         };
-        let request = declaration(desired, &users.passwords);
+        let request = declaration(desired, &users.passwords, &users.teams);
         let result = match self.context.lease.check() {
             Ok(()) => Box::pin(declare_users(desired, snapshot, leader.ordinal, request)).await,
             Err(error) => Err(error),

@@ -54,11 +54,18 @@ async fn with_leader(world: &mut World, auth: Option<AuthReport>) -> DeclareUser
     let view = it.snapshot.view(&it.desired, &it.plan.notes);
     it.notes.users = pass.noted_users(&view, &it.snapshot);
     it.certificates = pass.plan_certificates(&it.desired, &it.snapshot);
-    it.users = pass.plan_users(&it.desired, &it.snapshot, &it.plan, it.users.passwords);
+    let teams = pass.admit_teams(&it.desired, &it.snapshot, &it.plan);
+    it.users = pass.plan_users(
+        &it.desired,
+        &it.snapshot,
+        &it.plan,
+        it.users.passwords,
+        teams,
+    );
     Box::pin(pass.execute(&it)).await.unwrap();
     pass.publish_events().await;
     world.operator.memories.put("u1".to_owned(), pass.memory);
-    declaration(&it.desired, &it.users.passwords)
+    declaration(&it.desired, &it.users.passwords, &it.users.teams)
 }
 
 /// Reconciles with a leader that has accepted the present declaration.

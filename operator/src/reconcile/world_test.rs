@@ -48,6 +48,7 @@ impl World {
             defaults: ClusterDefaults::default(),
             rollouts_max: 0,
             fleet: Arc::default(),
+            teams: Arc::default(),
             metrics: Arc::default(),
         };
         let operator = Reconciler::new(context, Cache::watch(&api.client(), None).0);

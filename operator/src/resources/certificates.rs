@@ -1,6 +1,7 @@
 //! What the operator's certificates say, and the Secrets that hold them.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
@@ -143,22 +144,27 @@ pub(crate) fn admin_profile(desired: &DesiredCluster) -> Profile {
 }
 
 pub(crate) fn client_profile(desired: &DesiredCluster) -> Profile {
-    Profile {
-        common_name: client_secret_name(desired.name()),
-        hosts: Vec::new(),
-        usage: Usage::Client,
-        validity: valid_for(desired.tls.certificate_lifetime),
-    }
+    user_profile(
+        client_secret_name(desired.name()),
+        desired.tls.certificate_lifetime,
+    )
 }
 
 pub(crate) fn limited_profile(desired: &DesiredCluster, holder: &Holder) -> Profile {
+    let name = match holder {
+        Holder::Monitoring => MONITORING_COMMON_NAME,
+        Holder::Backup => BACKUP_COMMON_NAME,
+        Holder::User(name) => name,
+    };
+    user_profile(name.to_owned(), desired.tls.certificate_lifetime)
+}
+
+pub(crate) fn user_profile(common_name: String, lifetime: Duration) -> Profile {
     Profile {
-        common_name: match holder {
-            Holder::Monitoring => MONITORING_COMMON_NAME.to_owned(),
-            Holder::Backup => BACKUP_COMMON_NAME.to_owned(),
-            Holder::User(name) => name.clone(),
-        },
-        ..client_profile(desired)
+        common_name,
+        hosts: Vec::new(),
+        usage: Usage::Client,
+        validity: valid_for(lifetime),
     }
 }
 

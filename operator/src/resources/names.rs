@@ -10,6 +10,8 @@ use crate::api::{Annotations, DesiredCluster, Labels, Metadata, RaftCluster};
 
 /// Every object of a RaftCluster has this label, with the name of the RaftCluster.
 pub(crate) const LABEL_CLUSTER: &str = "raftery.dev/cluster";
+/// The client Service selects the value `true`. A member that is about to be removed has the Unix time of that decision.
+pub(crate) const LABEL_SERVES: &str = "raftery.dev/serves-clients";
 /// Pods whose member has data have this label, with the value `true`.
 pub(crate) const LABEL_HAS_DATA: &str = "raftery.dev/has-data";
 /// During a recovery, pods of the new lineage have this label, with the lineage that has ended.
@@ -21,7 +23,7 @@ const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 const LABEL_PART_OF: &str = "app.kubernetes.io/part-of";
 const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// The labels of Kubernetes nodes that name their failure domains.
-pub(super) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Value of the component label for the nodes.

@@ -1,11 +1,14 @@
 //! NetworkPolicies `<name>`, `<name>-mongodb` and `<name>-backup`: who may connect to which port.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
     NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::core::{Expression, Selector};
 
 use super::names::{
     ADMIN_PORT, BACKUP_PORT, CLIENT_PORT, COMPONENT_BACKUP, COMPONENT_MONGODB, COMPONENT_NODE,
@@ -15,6 +18,8 @@ use super::names::{
 use crate::api::DesiredCluster;
 use crate::template::fingerprint;
 
+const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
+
 /// Returns false for a cluster that was taken over, until its spec has a rule. It had no policy, and
 /// even one that admits everybody would override the stricter policies of its namespace.
 pub(crate) fn needs_network_policy(desired: &DesiredCluster) -> bool {
@@ -22,8 +27,12 @@ pub(crate) fn needs_network_policy(desired: &DesiredCluster) -> bool {
     !desired.is_taken_over || network.clients.is_some() || network.monitoring.is_some()
 }
 
-/// Returns the policy of the members.
-pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str) -> NetworkPolicy {
+/// Returns the policy of the members. `teams` are the namespaces with an admitted RaftUser.
+pub(crate) fn network_policy(
+    desired: &DesiredCluster,
+    operator_namespace: &str,
+    teams: &BTreeSet<String>,
+) -> NetworkPolicy {
     let network = &desired.spec.network;
     let admit = |port, peers: &Option<Vec<_>>| admit(desired, port, peers.as_deref());
     let monitoring = monitoring_peers(desired);
@@ -44,6 +53,7 @@ pub(crate) fn network_policy(desired: &DesiredCluster, operator_namespace: &str)
             .is_fenced()
             .then(|| rule(FENCED_PORT, Some(vec![backup.clone()]))),
         (desired.uses_backup()).then(|| rule(CLIENT_PORT, Some(vec![backup]))),
+        (!teams.is_empty()).then(|| rule(CLIENT_PORT, Some(vec![pods_in_any(teams)]))),
     ];
     let mut rules = Vec::from_iter(rules.into_iter().flatten());
     // Only the metrics tell the data from its history.
@@ -148,7 +158,15 @@ fn operator(namespace: &str) -> NetworkPolicyPeer {
 
 fn pods_in(namespace: &str) -> NetworkPolicyPeer {
     NetworkPolicyPeer {
-        namespace_selector: Some(labelled("kubernetes.io/metadata.name", namespace)),
+        namespace_selector: Some(labelled(NAMESPACE_LABEL, namespace)),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
+fn pods_in_any(namespaces: &BTreeSet<String>) -> NetworkPolicyPeer {
+    let names = Expression::In(NAMESPACE_LABEL.to_owned(), namespaces.clone());
+    NetworkPolicyPeer {
+        namespace_selector: Some(Selector::from(names).into()),
         ..NetworkPolicyPeer::default()
     }
 }

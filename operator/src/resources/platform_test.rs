@@ -119,7 +119,7 @@ fn specific_metadata_wins_over_inherited_metadata() {
 fn plain_metrics_are_only_open_to_monitoring() {
     let monitoring = json!([{"podSelector": {"matchLabels": {"app": "prometheus"}}}]);
     let desired = desired(json!({"plainMetrics": true, "network": {"monitoring": monitoring}}));
-    let rule = &json!(network_policy(&desired, "operator"))["spec"]["ingress"][1];
+    let rule = &json!(network_policy(&desired, "operator", &[].into()))["spec"]["ingress"][1];
     assert_eq!(rule["ports"][0]["port"], 2381);
     assert_eq!(rule["from"], monitoring);
     assert_eq!(

@@ -2,9 +2,9 @@
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector,
-    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, SecurityContext,
-    TopologySpreadConstraint, WeightedPodAffinityTerm,
+    Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, Lifecycle, LifecycleHandler,
+    ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe,
+    SecurityContext, SleepAction, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -12,8 +12,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::container::{container_security, mount, pod_security, with_default_requests};
 use super::etc_volume::{ETC_MOUNT_PATH, ETC_VOLUME, NODE_YAML, etc_volume};
 use super::names::{
-    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, HOSTNAME_LABEL, METRICS_PORT, PEER_PORT, PROBES_PORT,
-    ZONE_LABEL, monitoring_port_names, object_labels, pod_host_in, pod_selector,
+    ADMIN_PORT, CLIENT_PORT, COMPONENT_NODE, HOSTNAME_LABEL, LABEL_SERVES, METRICS_PORT, PEER_PORT,
+    PROBES_PORT, ZONE_LABEL, monitoring_port_names, object_labels, pod_host_in, pod_selector,
 };
 use crate::api::DesiredCluster;
 use crate::template::{Inputs, Template};
@@ -26,6 +26,9 @@ pub(super) const DATA_MOUNT_PATH: &str = "/var/lib/raftery";
 pub(super) const NODE_USER_ID: i64 = 65532;
 /// Enough time to hand over leadership and to finish the last fsync on a slow disk.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
+/// A member keeps serving for this long after it has left the client Service, because each Kubernetes node learns of
+/// that later. A connection that reaches the address of a deleted pod hangs until its client gives up.
+pub(crate) const DRAIN_SECONDS: i64 = 5;
 
 /// Returns the pod template of the nodes, without the annotation that contains its hash.
 pub(super) fn pod_template(desired: &DesiredCluster, template: &Template) -> PodTemplateSpec {
@@ -37,6 +40,7 @@ pub(super) fn pod_template(desired: &DesiredCluster, template: &Template) -> Pod
         .get_or_insert_with(|| default_anti_affinity(desired));
     let mut labels = metadata.labels.clone().unwrap_or_default();
     labels.extend(object_labels(desired.name(), COMPONENT_NODE));
+    labels.insert(LABEL_SERVES.to_owned(), "true".to_owned());
     let security = pod_security(NODE_USER_ID, pod.security_context.clone());
     let etc = etc_volume(desired.name(), template, security.fs_group.is_some());
     PodTemplateSpec {
@@ -116,6 +120,15 @@ fn node_container(desired: &DesiredCluster, inputs: &Inputs) -> Container {
             mount(DATA_VOLUME, DATA_MOUNT_PATH, false),
             mount(ETC_VOLUME, ETC_MOUNT_PATH, true),
         ]),
+        lifecycle: Some(Lifecycle {
+            pre_stop: Some(LifecycleHandler {
+                sleep: Some(SleepAction {
+                    seconds: DRAIN_SECONDS,
+                }),
+                ..LifecycleHandler::default()
+            }),
+            ..Lifecycle::default()
+        }),
         // Reading a large log may take some time, so allow a quarter of an hour.
         startup_probe: Some(http_probe("/livez", 1, 3, 900)),
         // Checks that the node's main loop makes progress, which needs no quorum. Kubernetes

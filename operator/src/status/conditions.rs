@@ -64,7 +64,7 @@ impl ConditionValue {
 
 /// Returns the conditions with these values. A condition keeps its transition time if its status is
 /// the same as before.
-pub(super) fn merge_conditions(
+pub(crate) fn merge_conditions(
     previous: &[Condition],
     verdicts: impl IntoIterator<Item = (&'static str, ConditionValue)>,
     generation: i64,

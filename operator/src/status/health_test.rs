@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::status_test::status_for;
 use super::{Problem, status_without_plan};
+use crate::api::RaftCluster;
 use crate::api::{DesiredCluster, RaftClusterStatus, crd};
 
 // The verdicts of kstatus, and of the guide's checks for Flux and for Argo CD.
@@ -59,7 +60,7 @@ fn life_cycle() -> Vec<State> {
     };
     let mut model = Model::new(3);
     let (new, ready) = (object(&model, None), after(0, |_| {}));
-    let schema = json!(crd().spec.versions[0].schema);
+    let schema = json!(crd::<RaftCluster>().spec.versions[0].schema);
     let unseen = &schema["openAPIV3Schema"]["properties"]["status"]["default"];
     let invalid = json!(status_without_plan(
         &serde_json::from_value(unseen.clone()).unwrap(),

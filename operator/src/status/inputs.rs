@@ -1,5 +1,7 @@
 //! What the status depends on.
 
+use std::sync::Arc;
+
 use raftery_plan::{ClusterView, Plan, PlanState, backup_stop, certificates, users};
 
 use super::conditions::ConditionValue;
@@ -7,6 +9,7 @@ use super::problem::Problem;
 use crate::api::{BackupStatus, DesiredCluster, RolloutStatus};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupReport, ObservedBackup, ObservedMongodb, Passwords, Snapshot};
+use crate::teams::Verdicts;
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) desired: &'a DesiredCluster,
@@ -44,6 +47,10 @@ pub(crate) struct BackupInputs {
     pub(crate) planned: Option<(BackupPlan, ObservedBackup)>,
     /// Why a working pod keeps running although the plan would replace it.
     pub(crate) held: Option<String>,
+    /// The cause of that is a change that would stop the backup.
+    pub(crate) is_change_refused: bool,
+    /// The backup runs with earlier settings than those of the spec.
+    pub(crate) is_rolled_back: bool,
 }
 
 impl BackupInputs {
@@ -61,6 +68,7 @@ impl BackupInputs {
 pub(crate) struct UsersInputs {
     pub(crate) plan: users::Plan,
     pub(crate) passwords: Passwords,
+    pub(crate) teams: Arc<Verdicts>,
 }
 
 impl UsersInputs {

@@ -1,6 +1,6 @@
 //! `Ready`: the cluster has the desired number of voters, their pods are ready and up to date, one
 //! of them leads, no alarm refuses writes, and authentication is on if the spec says so.
-//! The states of MongoDB and of the backup do not matter.
+//! MongoDB and the backup matter only if a change of theirs could not be applied.
 
 use raftery_status::names::reasons::{
     POD_NOT_READY, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, WRONG_SIZE,
@@ -48,6 +48,18 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         view.pod(ordinal)
             .is_some_and(|pod| pod.template != inputs.desired.goal.template)
     };
+    if inputs.plan.only_awaits_window {
+        return ConditionValue::no(ROLLOUT_QUEUED, &inputs.plan.summary);
+    }
+    if inputs.is_template_refused
+        && inputs.desired.goal.is_template_urgent
+        && inputs.problems.is_empty()
+    {
+        return ConditionValue::no(
+            ROLLING_OUT,
+            "only the urgent part of the change is rolled out now",
+        );
+    }
     if inputs.is_template_refused {
         let message = "the spec cannot be applied; the pods keep their previous settings";
         return ConditionValue::no("SpecNotApplied", message);
@@ -90,6 +102,21 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     if let Some(placed) = unready {
         let name = &placed.member.name;
         return ConditionValue::no(POD_NOT_READY, format!("pod {name} is not ready"));
+    }
+    if let Some(failure) = inputs
+        .problems
+        .iter()
+        .find(|it| it.reason == ROLLOUT_FAILED)
+    {
+        return ConditionValue::no(ROLLOUT_FAILED, &failure.summary);
+    }
+    if let Some(why) = inputs
+        .backup
+        .held
+        .as_ref()
+        .filter(|_| inputs.backup.is_change_refused)
+    {
+        return ConditionValue::no("SpecNotApplied", why);
     }
     ConditionValue::yes("AllMembersReady", "all members vote and are ready")
 }

@@ -1,7 +1,9 @@
 //! Explains the wait for a slot under the limit on concurrent rollouts.
 
+use raftery_plan::SKIP_QUEUE_ANNOTATION;
+
 use super::inputs::StatusInputs;
-use crate::api::{RolloutPhase, SKIP_QUEUE_ANNOTATION};
+use crate::api::RolloutPhase;
 
 /// Says for whom the cluster waits, if it does.
 pub(super) fn summary(inputs: &StatusInputs<'_>) -> Option<String> {

@@ -37,6 +37,9 @@ pub(super) fn plan_summary(inputs: &StatusInputs<'_>) -> String {
     if stalled.is_true == Some(true) && inputs.plan.summary == "up to date" {
         return format!("waiting for your intervention ({})", stalled.reason);
     }
+    if inputs.backup.is_change_refused && inputs.plan.summary == "up to date" {
+        return "waiting for your intervention (BackupCurrent)".to_owned();
+    }
     inputs.plan.summary.clone()
 }
 

@@ -62,6 +62,9 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
 pub(super) fn problem(inputs: &StatusInputs<'_>) -> Option<Problem> {
     let goal = &inputs.desired.goal;
     let users = inputs.users;
+    if let Some(Err(error)) = inputs.desired.raft_users().map(|it| it.selector()) {
+        return Some(Problem::invalid_spec(&goal.name, &goal.namespace, error));
+    }
     let (reason, summary, advice) = if !users.passwords.unusable.is_empty() {
         (
             "PasswordMissing",

@@ -27,6 +27,7 @@ pub mod conditions {
 
 /// The reasons on which a reader of the conditions acts.
 pub mod reasons {
+    pub const BACKUP_NOT_CURRENT: &str = "BackupNotCurrent";
     pub const EXPORTED: &str = "Exported";
     pub const MEMORY_NEARLY_FULL: &str = "MemoryNearlyFull";
     pub const NEEDS_ATTENTION: &str = "NeedsAttention";

@@ -207,6 +207,15 @@ pub async fn kill_operator(pod: &Pod) -> Result<()> {
 }
 
 /// Signals all processes with this name in a pod.
+/// Returns the ID of the operator's process in this pod.
+pub fn operator_process(pod: &Pod) -> Result<i32> {
+    let found = processes(&pod.uid().unwrap_or_default(), OPERATOR_PROCESS)?;
+    Ok(found
+        .first()
+        .context("the operator does not run")?
+        .as_raw_pid())
+}
+
 fn signal(pod: &Pod, name: &str, signal: Signal) -> Result<()> {
     let uid = pod.uid().context("a pod has a UID")?;
     let processes = processes(&uid, name)?;

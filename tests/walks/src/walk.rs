@@ -17,9 +17,11 @@ mod spread;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raftery_plan::{ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState};
+use raftery_plan::{
+    ACCEPT_SPREAD_ANNOTATION, ClusterView, FailSlow, Observed, Obstacle, Plan, PlanState,
+};
 
-use crate::model::Model;
+use crate::model::{Model, printed};
 pub use admission::FIRST_ADMISSION_SEED;
 use divergence::Divergence;
 use fleet::Fleet;
@@ -283,6 +285,9 @@ impl Walk<'_> {
             self.resolve_hold(&plan);
             self.resolve_shared_node(&plan);
             self.resolve_quarantine(&plan);
+            if plan.stalled.is_some() && printed(&plan, ACCEPT_SPREAD_ANNOTATION).is_some() {
+                self.model.spec.accepts_reduced_spread = true;
+            }
         }
         self.model.require(false, rule);
     }

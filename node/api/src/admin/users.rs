@@ -18,7 +18,7 @@ pub(super) async fn declaration(
     // A new leader may not yet have applied the last declaration.
     handle.linearizable_barrier().await?;
     let auth = handle.auth();
-    let mut users = Vec::new();
+    let mut users = Vec::from_iter(request.kept.iter().filter_map(|it| auth.declared_user(it)));
     for user in request.users {
         let name = user.name;
         let present = auth.user(&name).and_then(|user| user.password.as_ref());

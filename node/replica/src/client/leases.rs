@@ -42,8 +42,11 @@ impl Client {
             .memory_gate
             .admit(MemoryNeed::CREATE, running.request_timeout);
         let _admitted = admit.await?;
+        // A lease has no owner, so only its ID keeps other users from it.
         while id == 0 {
-            id = running.proposer.unique_number().cast_signed() & i64::MAX;
+            let random =
+                getrandom::u64().expect("the member has used the random source since its start");
+            id = random.cast_signed() & i64::MAX;
         }
         // As in etcd, a time that is too short is no error, even if it is negative.
         let ttl_s = u64::try_from(ttl_s).unwrap_or(0);

@@ -187,7 +187,7 @@ impl Proposer {
     }
 
     /// Returns a number that this member hasn't used before.
-    pub(crate) fn unique_number(&self) -> u64 {
+    fn unique_number(&self) -> u64 {
         self.next_number.fetch_add(1, Ordering::Relaxed)
     }
 

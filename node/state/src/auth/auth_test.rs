@@ -315,3 +315,33 @@ fn only_a_state_with_users_has_the_new_layout() {
         "{shown}"
     );
 }
+
+#[test]
+fn a_raft_user_has_no_permission_without_authentication() {
+    let name = "raftery:team:shop:1";
+    let auth = changed(&enabled(), [declaration(&[(name, "/shop/", b"hash")])]);
+    assert!(may_read(&auth, name, "/shop/a") && !may_read(&auth, name, "/other"));
+    let disabled = changed(&auth, [AuthChange::Disable]);
+    assert!(!may_read(&disabled, name, "/shop/a") && may_read(&disabled, "ann", "/other"));
+}
+
+#[test]
+fn a_kept_user_is_declared_as_it_was() {
+    let user = DeclaredUser {
+        name: "bob".into(),
+        password: None,
+        read: vec!["/a/".into(), "/b/".into()],
+        write: vec!["/b/".into(), "/c/".into()],
+        is_root: false,
+    };
+    let declaration = Declaration {
+        users: vec![user.clone()],
+        enable: None,
+        digest: "digest".into(),
+    };
+    let auth = changed(&enabled(), [AuthChange::Declare(declaration)]);
+    assert_eq!(
+        ["bob", "ann"].map(|it| auth.declared_user(it)),
+        [Some(user), None]
+    );
+}

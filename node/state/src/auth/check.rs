@@ -63,7 +63,7 @@ impl Auth {
             (Login::Member, _) => Ok(None),
             (Login::Monitoring, _) => allow_if(matches!(need, Need::Anyone)),
             (Login::Backup, _) => allow_if(need.is_for_backups()),
-            _ if !self.is_enabled() => Ok(None),
+            _ if !self.is_enabled() => allow_if(!login.needs_authentication()),
             (Login::InvalidToken, _) => Err(AuthError::InvalidToken),
             (Login::Anonymous, Need::Anyone) => Ok(None),
             (Login::Anonymous, _) => Err(AuthError::UserEmpty),

@@ -62,6 +62,23 @@ impl Auth {
         roles.filter_map(|role| role.strip_prefix(ROLE_PREFIX))
     }
 
+    /// Returns the declaration that leaves a declared user as it is.
+    #[must_use]
+    pub fn declared_user(&self, name: &str) -> Option<DeclaredUser> {
+        let (user, role) = (self.user(name)?, self.role(&role_of(name))?);
+        let prefixes = |other: Access| {
+            let granted = role.permissions().iter().filter(|it| it.access != other);
+            granted.map(|it| it.key.clone()).collect()
+        };
+        Some(DeclaredUser {
+            name: name.to_owned(),
+            password: user.password.clone(),
+            read: prefixes(Access::Write),
+            write: prefixes(Access::Read),
+            is_root: false,
+        })
+    }
+
     /// Removes the users that another cluster's operator has declared from a table that is about to be
     /// imported, if a declaration holds here. Otherwise they could log in until the next declaration.
     pub fn drop_undeclared(&self, table: &mut UserTable) {

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const MONITORING_NAME: &str = "raftery:monitoring";
 /// The common name of certificates for backups.
 pub const BACKUP_NAME: &str = "raftery:backup";
+/// The names of the operator's RaftUsers begin with this.
+const TEAM_PREFIX: &str = "raftery:team:";
 
 /// Who makes a request, as the member that received it has established. Log entries contain it, so new
 /// variants go at the end.
@@ -69,6 +71,13 @@ impl Login {
     #[must_use]
     pub fn has_fixed_rights(&self) -> bool {
         matches!(self, Self::Monitoring | Self::Backup)
+    }
+
+    /// Returns true if the client has no permission while authentication is off. The certificates of RaftUsers go to
+    /// other teams and cannot be revoked, so they must never gain from that.
+    #[must_use]
+    pub fn needs_authentication(&self) -> bool {
+        matches!(self, Self::User { name, .. } if name.starts_with(TEAM_PREFIX))
     }
 
     /// Returns the login for a stream that begins at this auth revision. A stream can't renew its token, so

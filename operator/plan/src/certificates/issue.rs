@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use super::observed::{
-    CA_LIFETIME, Certificate, ClientSecret, Phase, Port, Secret, View, time_between,
+    Authorities, CA_LIFETIME, Certificate, ClientSecret, Phase, Port, Secret, View, time_between,
 };
 use super::step::Step;
 
@@ -66,17 +68,29 @@ pub(super) fn needs_new(
     lifetime: Duration,
     hosts: Option<&BTreeSet<String>>,
 ) -> bool {
-    let (authorities, now) = (view.authorities, view.now);
-    let Some(certificate) = certificate else {
-        return true;
-    };
-    // Not everybody would accept its successor yet.
-    if authorities.phase == Phase::Recovering && authorities.retired.contains(&certificate.issuer) {
-        return certificate.is_expiring(now);
+    certificate.is_none_or(|it| {
+        view.authorities
+            .would_replace(it, lifetime, hosts, view.now)
+    })
+}
+
+impl Authorities {
+    /// Returns whether a certificate is due for renewal. `hosts` are the names that it should have, if they matter.
+    pub fn would_replace(
+        &self,
+        certificate: &Certificate,
+        lifetime: Duration,
+        hosts: Option<&BTreeSet<String>>,
+        now: Timestamp,
+    ) -> bool {
+        // Not everybody would accept its successor yet.
+        if self.phase == Phase::Recovering && self.retired.contains(&certificate.issuer) {
+            return certificate.is_expiring(now);
+        }
+        certificate.is_due(now)
+            || !self.signing.contains(&certificate.issuer)
+            || hosts.is_some_and(|hosts| *hosts != certificate.hosts)
+            || certificate.lifetime() > lifetime + ROUNDING
+            || time_between(now, certificate.issued) > CLOCK_SKEW_MAX
     }
-    certificate.is_due(now)
-        || !authorities.signing.contains(&certificate.issuer)
-        || hosts.is_some_and(|hosts| *hosts != certificate.hosts)
-        || certificate.lifetime() > lifetime + ROUNDING
-        || time_between(now, certificate.issued) > CLOCK_SKEW_MAX
 }

@@ -2,6 +2,7 @@
 
 mod control_plane;
 mod machines;
+mod planned_work;
 mod plugin;
 mod rollouts;
 mod rotation;

@@ -32,6 +32,7 @@ mod status;
 mod storage;
 mod store;
 mod takeover;
+mod teams;
 mod tls;
 mod users;
 mod validation;

@@ -16,7 +16,7 @@ use crate::READY_LIMIT;
 use crate::clusters::{self, plugin, pod_runs};
 
 const PASSWORDS: [&str; 2] = ["first-7c1f9e", "second-52ab0d"];
-const DENIED: &str = "permission denied";
+pub(crate) const DENIED: &str = "permission denied";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn declared_users_get_only_their_prefixes() -> Outcome {
@@ -123,7 +123,7 @@ async fn set_password(demo: &RaftCluster, password: &str) -> Result<String> {
 }
 
 /// An idle operator takes up to two minutes to notice a changed Secret.
-async fn wake_operator(demo: &RaftCluster) -> Result<()> {
+pub(crate) async fn wake_operator(demo: &RaftCluster) -> Result<()> {
     demo.annotate(&format!("wake={}", fastrand::u64(..))).await
 }
 
@@ -140,13 +140,13 @@ async fn certificate(demo: &RaftCluster, suffix: &str) -> Result<(TempDir, Crede
     Ok((directory, files))
 }
 
-async fn works(etcdctl: &Etcdctl, command: &str) -> Result<()> {
+pub(crate) async fn works(etcdctl: &Etcdctl, command: &str) -> Result<()> {
     let arguments = Vec::from_iter(command.split(' '));
     wait::until(command, READY_LIMIT, async || etcdctl.run(&arguments).await).await?;
     Ok(())
 }
 
-async fn refused(etcdctl: &Etcdctl, command: &str, words: &str) -> Result<()> {
+pub(crate) async fn refused(etcdctl: &Etcdctl, command: &str, words: &str) -> Result<()> {
     let arguments = Vec::from_iter(command.split(' ').map(str::to_owned));
     wait::until(&format!("{command} is refused"), READY_LIMIT, async || {
         let output = etcdctl.output(&arguments, "").await?;

@@ -1,10 +1,29 @@
-//! The rules of the limit on concurrent rollouts.
+//! The rules of the limit on concurrent rollouts, and of maintenance windows.
 
-use raftery_plan::{Plan, Step};
+use std::time::Duration;
+
+use raftery_plan::{ClusterView, Observed, Plan, Step};
 
 use super::{BAD_TEMPLATES, Model};
 
 impl Model {
+    /// Closes the maintenance window for a week, or opens it.
+    pub fn set_window(&mut self, is_open: bool) {
+        self.spec.next_window = (!is_open).then(|| self.now + Duration::from_hours(7 * 24));
+    }
+
+    /// A cluster that takes no writes may be changed at any time.
+    fn is_outside_window(&self) -> bool {
+        let takes_writes = |it: &Observed| {
+            ClusterView::new(&self.spec, it, self.notes.clone(), self.now)
+                .refusal()
+                .is_none()
+        };
+        self.spec.next_window.is_some()
+            && takes_writes(&self.observe())
+            && self.pods.values().any(|it| it.object.ready)
+    }
+
     /// Checks a plan that was made from current objects.
     pub(super) fn check_slot(&self, plan: &Plan) {
         let Some(workload) = plan.workload.as_ref().filter(|it| it.replicas > 0) else {
@@ -22,7 +41,19 @@ impl Model {
                 "a new template only reaches a cluster with a slot",
             );
             self.require(plan.notes.holds_slot(), "a rollout takes its slot first");
+            self.require(
+                !self.is_outside_window() || self.spec.is_template_urgent || notes.holds_slot(),
+                "no rollout begins outside a window",
+            );
         }
+        let moves_volume = matches!(plan.step, Some(Step::StartReplacement { .. }))
+            && plan.summary.contains("storage class");
+        let rebalances =
+            plan.notes.spread.moving.is_some() && plan.notes.spread.moving != notes.spread.moving;
+        self.require(
+            !self.is_outside_window() || !(moves_volume || rebalances),
+            "no move begins outside a window",
+        );
         self.require(
             plan.notes.holds_slot()
                 || !matches!(plan.step, Some(Step::EvictPod { .. }))

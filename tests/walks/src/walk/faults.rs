@@ -32,7 +32,7 @@ impl Walk<'_> {
         self.model.add_machines(10);
         self.model.set_template("corrected");
         self.model.edit(|spec| {
-            spec.may_start_rollout = true;
+            (spec.may_start_rollout, spec.next_window) = (true, None);
             if spec.replicas == 0 {
                 spec.replicas = 3;
             }

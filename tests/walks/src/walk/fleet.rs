@@ -1,5 +1,5 @@
-//! The life of one cluster among many, in some walks: its data grows, its machines are drained, and
-//! other clusters take the slots for rollouts.
+//! The life of one cluster among many, in some walks: its data grows, its machines are drained,
+//! other clusters take the slots for rollouts, and its maintenance window opens and closes.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ pub(super) struct Fleet {
     grows: bool,
     drains: bool,
     limits: bool,
+    has_windows: bool,
 }
 
 impl Fleet {
     pub(super) fn new(seed: u64, model: &mut Model) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed.rotate_left(32));
         // Each pair of them meets in some walks.
-        let [grows, drains, limits] =
-            [[0, 1, 2], [2, 4, 5], [1, 5, 6]].map(|walks| walks.contains(&(seed % 11)));
+        let [grows, drains, limits, has_windows] =
+            [[0, 1, 2], [2, 4, 5], [1, 5, 6], [2, 6, 7]].map(|walks| walks.contains(&(seed % 11)));
         if grows {
             model.set_max_size([12, 40, 100][rng.usize(..3)] * GIB);
             model.storage.has_history = rng.bool();
@@ -31,6 +32,7 @@ impl Fleet {
             grows,
             drains,
             limits,
+            has_windows,
         }
     }
 }
@@ -51,6 +53,7 @@ impl Walk<'_> {
             }
             56..70 if fleet.drains => model.continue_drains(),
             70..76 if fleet.limits => model.spec.may_start_rollout = choice < 3,
+            76..84 if fleet.has_windows => model.set_window(choice < 3),
             _ => {}
         }
     }
@@ -63,15 +66,16 @@ impl Walk<'_> {
                 Model::has_room_or_warns,
             );
         }
-        if self.fleet.limits {
+        if self.fleet.limits || self.fleet.has_windows {
             self.run_until("a complete rollout frees its slot", |it| {
                 it.notes.rollout.is_none()
             });
-            self.model.spec.may_start_rollout = false;
+            self.model.spec.may_start_rollout = !self.fleet.limits;
+            self.model.set_window(!self.fleet.has_windows);
             self.model.set_template("crash");
             let old = self.model.member_at(0);
             self.model.delete_claim(0);
-            self.run_until("healing waits for no slot", |it| {
+            self.run_until("healing waits for no slot or window", |it| {
                 it.member_at(0) != old && it.plan().only_awaits_slot()
             });
         }

@@ -17,6 +17,7 @@ mod incidents;
 mod levers;
 mod links;
 mod moved;
+mod moves;
 mod old_members;
 mod placement;
 mod quarantine;
@@ -30,8 +31,10 @@ mod slots;
 mod slow;
 mod split;
 mod spread;
+mod teams;
 mod users;
 mod volumes;
+mod windows;
 
 use raftery_plan::{MemberId, Observed, Obstacle, Plan, PlanState};
 use raftery_walks::Model;

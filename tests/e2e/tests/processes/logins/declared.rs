@@ -25,6 +25,7 @@ fn declare(passwords: &[&str]) -> DeclareUsersRequest {
         users: passwords.iter().enumerate().map(user).collect(),
         enable: true,
         digest: "digest".to_owned(),
+        kept: Vec::new(),
     }
 }
 

@@ -86,3 +86,22 @@ async fn turning_authentication_on_fails_no_request_of_a_root_certificate() -> O
     tokio::try_join!(try_join_all((1..).zip(&callers).map(work)), switch)?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn teams_gain_nothing_without_authentication_and_guess_no_lease() -> Outcome {
+    let cluster = start(Cluster::with_tls(1)?).await?;
+    let root = with_certificate(&cluster, 0, "root")?;
+    let mut team = with_certificate(&cluster, 0, "raftery:team:shop:1")?;
+    let old_token = root.enable_users().await?.token;
+    root.call(pb::AuthDisableRequest {}).await?;
+    for token in [None, Some("forged.1".to_owned()), old_token] {
+        team.token = token;
+        assert_eq!(refusal(team.call(put("a", 0)).await), DENIED);
+        assert_eq!(refusal(team.call(range("a", "")).await), DENIED);
+        assert_eq!(refusal(team.call(pb::AuthEnableRequest {}).await), DENIED);
+    }
+    let grant = || root.call(pb::LeaseGrantRequest { id: 0, ttl: 60 });
+    let (first, second) = (grant().await?.id, grant().await?.id);
+    assert!(first.abs_diff(second) > 1 << 24, "{first:x} {second:x}");
+    Ok(())
+}
