@@ -99,7 +99,7 @@ impl Client {
     fn is_unrestricted(&self) -> bool {
         !self.handle().is_auth_enabled()
             && !self.login.has_fixed_rights()
-            && !self.login.needs_authentication()
+            && !self.login.is_of_team()
     }
 
     /// Waits for rights that another member has just granted. Without a quorum, the known rights decide.

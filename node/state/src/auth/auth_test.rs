@@ -321,6 +321,8 @@ fn a_raft_user_has_no_permission_without_authentication() {
     let name = "raftery:team:shop:1";
     let auth = changed(&enabled(), [declaration(&[(name, "/shop/", b"hash")])]);
     assert!(may_read(&auth, name, "/shop/a") && !may_read(&auth, name, "/other"));
+    let listed = auth.check(&Login::of_certificate(name), Need::ReadAllLeases);
+    assert_eq!(listed.err(), Some(AuthError::PermissionDenied));
     let disabled = changed(&auth, [AuthChange::Disable]);
     assert!(!may_read(&disabled, name, "/shop/a") && may_read(&disabled, "ann", "/other"));
 }

@@ -63,7 +63,9 @@ impl Auth {
             (Login::Member, _) => Ok(None),
             (Login::Monitoring, _) => allow_if(matches!(need, Need::Anyone)),
             (Login::Backup, _) => allow_if(need.is_for_backups()),
-            _ if !self.is_enabled() => allow_if(!login.needs_authentication()),
+            _ if !self.is_enabled() => allow_if(!login.is_of_team()),
+            // Whoever knows the ID of a lease without keys can revoke it.
+            (_, Need::ReadAllLeases) if login.is_of_team() => Err(AuthError::PermissionDenied),
             (Login::InvalidToken, _) => Err(AuthError::InvalidToken),
             (Login::Anonymous, Need::Anyone) => Ok(None),
             (Login::Anonymous, _) => Err(AuthError::UserEmpty),

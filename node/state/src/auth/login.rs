@@ -73,10 +73,10 @@ impl Login {
         matches!(self, Self::Monitoring | Self::Backup)
     }
 
-    /// Returns true if the client has no permission while authentication is off. The certificates of RaftUsers go to
-    /// other teams and cannot be revoked, so they must never gain from that.
+    /// Returns true for a RaftUser. Its certificate goes to another team and cannot be revoked, so it has no
+    /// permission while authentication is off.
     #[must_use]
-    pub fn needs_authentication(&self) -> bool {
+    pub fn is_of_team(&self) -> bool {
         matches!(self, Self::User { name, .. } if name.starts_with(TEAM_PREFIX))
     }
 
