@@ -12,8 +12,12 @@ use raftery_state::LeaseRenewal;
 
 use crate::clients::{RETRY_AFTER, Waiter};
 
-/// Each batch costs every member a sync. So while requests overlap, batches begin at least this far apart.
+/// Each batch costs every member a sync. So while requests overlap, batches begin this far apart on average.
 const BUSY_BATCH_INTERVAL: Duration = Duration::from_millis(5);
+/// Batches may get ahead of that pace by this time, so that a burst of renewals never waits.
+const BURST_TIME: Duration = Duration::from_secs(5);
+/// So many requests are worth a sync at any time.
+const FULL_BATCH_REQUESTS: usize = 32;
 /// A renewal that takes up to this long grants the whole time to live. The lease has some time in reserve.
 /// A batch waits for the previous one, but only for this time.
 const USUAL_DELAY: Duration = Duration::from_millis(100);
@@ -32,6 +36,8 @@ pub(crate) struct Renewals<K> {
     under_way: BTreeMap<u64, Batch<K>>,
     last_began: Instant,
     paused_until: Instant,
+    /// When the next batch would begin if all had kept the [`BUSY_BATCH_INTERVAL`].
+    paced_until: Instant,
 }
 
 /// The renewals that have arrived together on one stream.
@@ -63,6 +69,7 @@ impl<K: Waiter> Renewals<K> {
             under_way: BTreeMap::new(),
             last_began: Instant::default(),
             paused_until: Instant::default(),
+            paced_until: Instant::default(),
         }
     }
 
@@ -78,7 +85,9 @@ impl<K: Waiter> Renewals<K> {
     pub(crate) fn due_at(&self) -> Option<Instant> {
         self.waiting.front()?;
         let previous = (!self.under_way.is_empty()).then(|| self.last_began + USUAL_DELAY);
-        previous.max(Some(self.paused_until))
+        let paced = (self.waiting.len() < FULL_BATCH_REQUESTS)
+            .then(|| Instant(self.paced_until.0.saturating_sub(BURST_TIME)));
+        previous.max(paced).max(Some(self.paused_until))
     }
 
     /// Begins a batch if one is due. Its command must have the number `request`.
@@ -98,7 +107,10 @@ impl<K: Waiter> Renewals<K> {
         match requests.len() {
             0 => return None,
             1 => {}
-            _ => self.paused_until = now + BUSY_BATCH_INTERVAL,
+            _ => {
+                self.paced_until =
+                    self.paced_until.clamp(now, now + BURST_TIME) + BUSY_BATCH_INTERVAL;
+            }
         }
         self.last_began = now;
         let batch = Batch {
@@ -225,6 +237,27 @@ mod tests {
             assert_eq!(apply(&mut renewals, 0, request, 600), [600]);
             assert!(apply(&mut renewals, 0, request, 600).is_empty(), "twice");
         }
+    }
+
+    /// Returns how many milliseconds some callers take for so many batches, if a batch itself takes no time.
+    fn closed_loop(renewals: &mut Renewals<char>, from: u64, callers: usize, batches: u64) -> u64 {
+        let mut now = at(from);
+        for request in 0..batches {
+            (0..callers).for_each(|_| renewals.add(now, vec![1], 'a'));
+            now = now.max(renewals.due_at().unwrap());
+            renewals.take_due(now, request).unwrap();
+            renewals.on_renewed(now, request, &vec![600; callers], |_, _| {});
+        }
+        now.since(at(from)).as_millis() as u64
+    }
+
+    #[test]
+    fn only_a_lasting_load_of_small_batches_is_paced() {
+        let mut renewals = Renewals::new();
+        assert_eq!(closed_loop(&mut renewals, 0, 2, 1_001), 0);
+        assert_eq!(closed_loop(&mut renewals, 0, 32, 10_000), 0);
+        assert_eq!(closed_loop(&mut renewals, 0, 2, 200), 1_000);
+        assert_eq!(closed_loop(&mut renewals, 6_005, 2, 1_001), 0);
     }
 
     #[test]
