@@ -1,9 +1,9 @@
-//! Runs slow cryptography beside the threads that serve requests, one job at a time.
+//! Runs slow cryptography beside the threads that serve requests.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -24,6 +24,11 @@ const GENERATION_BYTES_MAX: usize = 2 << 20;
 const ENTRY_BYTES: usize = 160;
 /// On a busy core, a job gets a third of the time that another thread gets.
 const NICENESS: i32 = 5;
+/// The most jobs that run at once, if there are as many cores.
+const THREADS_MAX: usize = 4;
+/// After a job without a result, such as a wrong password, jobs run one by one for this time. So a flood of them
+/// never takes more than one core.
+const SUSPICION_TIME: Duration = Duration::from_secs(10);
 
 /// A client's job is refused if it hasn't begun after this time. etcd's clients usually give up after 5 s.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(4);
@@ -40,6 +45,7 @@ type Job = BoxFuture<'static, Result<Option<Bytes>, ()>>;
 /// right secret needs a turn again, although no work.
 pub(crate) struct Worker {
     name: &'static str,
+    threads: u64,
     turn: Arc<Pool>,
     /// Has a place for each job that waits or runs.
     queue: Option<Arc<Pool>>,
@@ -52,8 +58,9 @@ struct State {
     under_way: HashMap<Digest, (Digest, WeakShared<Job>)>,
     /// The latest result of each subject.
     results: Recent<Digest, Kept>,
-    /// The secret of the job that runs, or that ran last.
-    begun: Option<Digest>,
+    /// The secrets of the jobs that run.
+    running: Vec<Digest>,
+    last_failure: Option<Instant>,
 }
 
 struct Kept {
@@ -72,10 +79,23 @@ struct JobId {
 /// Removes a job from those under way when it ends, or when nobody waits for it any more.
 struct UnderWay(Arc<Worker>, JobId);
 
+/// Removes a job from those that run.
+struct Running(Arc<Worker>, JobId);
+
 impl Worker {
     /// `name` names the thread and its pool. Without a `queue`, the callers must limit their jobs.
     pub(crate) fn new(
         name: &'static str,
+        queue: Option<Arc<Pool>>,
+        metrics: &Metrics,
+    ) -> Arc<Self> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self::with_threads(name, cores.min(THREADS_MAX) as u64, queue, metrics)
+    }
+
+    pub(crate) fn with_threads(
+        name: &'static str,
+        threads: u64,
         queue: Option<Arc<Pool>>,
         metrics: &Metrics,
     ) -> Arc<Self> {
@@ -84,13 +104,15 @@ impl Worker {
         let key = [0_u8, 1, 2, 3].map(|part| random.hash_one(part).to_le_bytes());
         Arc::new(Self {
             name,
-            turn: Arc::new(Pool::in_turns(name, 1, metrics)),
+            threads,
+            turn: Arc::new(Pool::in_turns(name, threads, metrics)),
             queue,
             key: hmac::Key::new(hmac::HMAC_SHA256, key.as_flattened()),
             state: Mutex::new(State {
                 under_way: HashMap::new(),
                 results: Recent::new(GENERATION_BYTES_MAX),
-                begun: None,
+                running: Vec::new(),
+                last_failure: None,
             }),
         })
     }
@@ -124,7 +146,8 @@ impl Worker {
         // A job that has begun is slow because of its cost or a busy machine, and refusing it would help nobody.
         if self.queue.is_some()
             && tokio::time::timeout(WAIT_MAX, job.clone()).await.is_err()
-            && self.state.lock().begun != Some(id.secret)
+            && !self.state.lock().running.contains(&id.secret)
+            && job.clone().now_or_never().is_none()
         {
             return Err(RequestError::PoolFull(self.name));
         }
@@ -148,22 +171,28 @@ impl Worker {
         let (worker, under_way) = (Arc::clone(self), UnderWay(Arc::clone(self), id));
         let job = async move {
             let _held = (place, under_way);
-            let turn = worker.turn.take(caller, 1).await;
+            let failure = worker.state.lock().last_failure;
+            let is_alone = failure.is_some_and(|at| at.elapsed() < SUSPICION_TIME);
+            let threads = if is_alone { worker.threads } else { 1 };
+            let turn = worker.turn.take(caller, threads).await;
             if let Some(result) = worker.state.lock().result_in_turn(id) {
                 return Ok(Some(result));
             }
-            worker.state.lock().begun = Some(id.secret);
+            worker.state.lock().running.push(id.secret);
+            let running = Running(Arc::clone(&worker), id);
             let (sender, result) = oneshot::channel();
             // A thread can't regain its priority, so none of Tokio's is used.
             let thread = std::thread::Builder::new().name(worker.name.to_owned());
             let started = thread.spawn(move || {
                 let _ = rustix::process::nice(NICENESS);
                 let result = work();
-                if let Some(result) = &result {
-                    worker.state.lock().keep(id, result.clone());
+                match &result {
+                    Some(result) => worker.state.lock().keep(id, result.clone()),
+                    None => worker.state.lock().last_failure = Some(Instant::now()),
                 }
                 drop(turn);
                 let _ = sender.send(result);
+                drop(running);
             });
             started.map_err(|error| {
                 tracing::warn!(%error, "cannot start a thread for a login; raise the limit on processes (pids.max, ulimit -u)");
@@ -212,6 +241,13 @@ impl State {
             kept.needs_turn = kept.secret != id.secret;
             (!kept.needs_turn).then(|| kept.result.clone())
         })?
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let Self(worker, id) = self;
+        worker.state.lock().running.retain(|it| *it != id.secret);
     }
 }
 

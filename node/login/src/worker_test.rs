@@ -15,7 +15,7 @@ const DONE: Option<Bytes> = Some(Bytes::from_static(b"done"));
 fn busy_worker(places: u64) -> (Arc<Worker>, mpsc::Sender<()>) {
     let metrics = Metrics::new();
     let queue = Arc::new(Pool::shared("queue", places, &metrics));
-    let worker = Worker::new("test", Some(queue), &metrics);
+    let worker = Worker::with_threads("test", 1, Some(queue), &metrics);
     let (release, released) = mpsc::channel();
     let work = move || released.recv().err().and(DONE);
     assert_eq!(
@@ -35,7 +35,7 @@ fn must_not_run() -> Option<Bytes> {
 async fn only_a_job_that_waits_for_others_is_refused_after_a_while() {
     let metrics = Metrics::new();
     let queue = Arc::new(Pool::shared("queue", 8, &metrics));
-    let worker = Worker::new("test", Some(queue), &metrics);
+    let worker = Worker::with_threads("test", 1, Some(queue), &metrics);
     let (release, released) = mpsc::channel::<()>();
     let work = move || released.recv().err().and(DONE);
     let slow = worker.run(Caller::unique(), &[b"slow"], &[], work);
@@ -123,4 +123,33 @@ async fn guesses_cannot_be_tested_without_a_turn() {
     drop(release);
     assert_eq!(run(b"right").await, Ok(DONE));
     assert_eq!(run(b"right").now_or_never(), Some(Ok(DONE)));
+}
+
+#[tokio::test]
+async fn jobs_run_side_by_side_until_one_fails() {
+    let worker = Worker::with_threads("test", 2, None, &Metrics::new());
+    let run = |name: &'static [u8], result: Option<Bytes>| {
+        let worker = Arc::clone(&worker);
+        Box::pin(async move { worker.run(Caller::unique(), &[name], &[], || result).await })
+    };
+    let hold = |name: &[u8]| {
+        let (release, released) = mpsc::channel::<()>();
+        let work = move || released.recv().err().and(DONE);
+        assert_eq!(
+            worker
+                .run(Caller::unique(), &[name], &[], work)
+                .now_or_never(),
+            None
+        );
+        release
+    };
+    let first = hold(b"first");
+    assert_eq!(run(b"right", DONE).await, Ok(DONE));
+    assert_eq!(run(b"wrong", None).await, Ok(None));
+
+    let mut next = run(b"next", DONE);
+    let waited = tokio::time::timeout(std::time::Duration::from_millis(200), &mut next).await;
+    assert!(waited.is_err());
+    drop(first);
+    assert_eq!(next.await, Ok(DONE));
 }
