@@ -55,6 +55,11 @@ const TURN_TIME: Duration = Duration::from_millis(2);
 /// Pause after new writes that nobody watches. Looking at each one at once would cost more CPU time than all
 /// the rest that idle watchers need.
 const UNWATCHED_PAUSE: Duration = Duration::from_millis(1);
+/// While concurrent writes go to many watchers, the next events are collected for this time for each response that
+/// was just sent. A response costs the member and its client far more than a further event in it.
+const FAN_OUT_PAUSE_PER_RESPONSE: Duration = Duration::from_micros(20);
+const FAN_OUT_PAUSE_MAX: Duration = Duration::from_millis(5);
+const FAN_OUT_RESPONSES_MIN: u32 = 50;
 
 /// A stream that lags, with the account of its client.
 pub type LaggingStream = (Laggard, Option<Arc<Account>>);
@@ -132,6 +137,8 @@ pub(crate) struct WatchTask {
     watchers: Watchers,
     watcher_memory: Arc<Pool>,
     queues: HashMap<StreamId, StreamQueue>,
+    /// How long to collect new events before they are passed on.
+    pause: Option<Duration>,
 }
 
 impl WatchTask {
@@ -173,6 +180,7 @@ impl WatchTask {
             notify_interval,
             watchers: Watchers::default(),
             queues: HashMap::new(),
+            pause: None,
         };
         (opener, task)
     }
@@ -201,14 +209,14 @@ impl WatchTask {
             self.shared.set_watched_from(self.watchers.next_revision());
             self.metrics.set(self.watchers.counts());
             let next = self.watchers.next_revision();
-            if is_watched && next.is_some_and(|next| next <= self.shared.revision()) {
-                // Let the streams send what they have got.
-                tokio::task::yield_now().await;
-            } else if new.is_some() && !is_watched {
-                let input = tokio::time::timeout(UNWATCHED_PAUSE, self.inputs.recv());
-                if let Ok(Some(input)) = input.await {
+            let unwatched = (new.is_some() && !is_watched).then_some(UNWATCHED_PAUSE);
+            if let Some(pause) = self.pause.take().or(unwatched) {
+                if let Ok(Some(input)) = tokio::time::timeout(pause, self.inputs.recv()).await {
                     self.handle(input);
                 }
+            } else if is_watched && next.is_some_and(|next| next <= self.shared.revision()) {
+                // Let the streams send what they have got.
+                tokio::task::yield_now().await;
             } else if !self.wait().await {
                 return;
             }
@@ -341,12 +349,12 @@ impl WatchTask {
     /// Passes some of the newest events, from revision `first` on, to the watchers that are up to date.
     /// Returns false if nobody watches them.
     async fn pass_on_new_events(&mut self, first: i64) -> Result<bool, StoreIoError> {
-        let (located, compact_revision) = {
+        let (located, compact_revision, newest) = {
             let state = state_lock::lock_for_reading(&self.state).await;
             let (store, from) = (&state.store, HistoryPosition::start_of(first));
             let is_watched = |key: &[u8]| self.watchers.is_watched(key);
             let located = store.locate_events(from, NEW_EVENTS_VISITS, is_watched);
-            (located, store.compact_revision())
+            (located, store.compact_revision(), store.revision())
         };
         let Ok(LocatedEvents { mut events, next }) = located else {
             let queues = &mut self.queues;
@@ -384,9 +392,14 @@ impl WatchTask {
             Some(read) => read?,
             None => return Ok(true), // The node is stopping.
         };
-        let queues = &mut self.queues;
-        let send = |stream, response| try_push(queues, stream, response);
-        self.watchers.on_new_events(&events, next, send);
+        let (queues, mut responses) = (&mut self.queues, 0);
+        self.watchers
+            .on_new_events(&events, next, |stream, response| {
+                responses += 1;
+                try_push(queues, stream, response)
+            });
+        let revisions = events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
+        self.pause = fan_out_pause(responses, revisions.count()).filter(|_| next > newest);
         Ok(!events.is_empty())
     }
 
@@ -439,6 +452,12 @@ impl WatchTask {
             });
         }
     }
+}
+
+/// A single revision shows no concurrent writes, so the next event doesn't wait.
+fn fan_out_pause(responses: u32, revisions: usize) -> Option<Duration> {
+    (responses >= FAN_OUT_RESPONSES_MIN && revisions > 1)
+        .then(|| (FAN_OUT_PAUSE_PER_RESPONSE * responses).min(FAN_OUT_PAUSE_MAX))
 }
 
 /// Returns false if the stream has no room.
