@@ -7,6 +7,7 @@ use raftery_fs::Fs;
 use crate::answer::answered_bytes;
 use crate::key_range::KeyRange;
 use crate::op::{RangeOp, TxnOp, TxnRequestOp, WriteOp};
+use crate::range::split_off_tail;
 use crate::store::Store;
 
 /// Adds up the size of a range's answer in several steps, so that writes can proceed between them.
@@ -49,7 +50,8 @@ impl<'a> RangeEstimate<'a> {
     ) -> Option<u64> {
         let op = self.op;
         let revision = op.revision_or(current_revision);
-        let range = self.rest.take().unwrap_or_else(|| op.range.clone());
+        let tail = || Some(split_off_tail(&store.index, op, revision)?.1);
+        let range = (self.rest.take().or_else(tail)).unwrap_or_else(|| op.range.clone());
         let mut last = None;
         for (visits, (key, history)) in store.index.candidates(&range, revision).enumerate() {
             if self.pairs_left == 0 {

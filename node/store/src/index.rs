@@ -281,7 +281,7 @@ impl Index {
         &'a self,
         range: &KeyRange,
         revision: i64,
-    ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
         // Looking up a single key is cheaper than finding the start and end of a range with one
         // key.
         let (one, many) = match range {

@@ -145,6 +145,23 @@ fn pages_match_a_set_for_each_revision() {
                 "{step}: {op:?}"
             );
             assert_eq!(found.count, streamed_count(&store, &op), "{step}: {op:?}");
+            let descending = RangeOp {
+                sort_order: SortOrder::Descend,
+                ..page(op.range.clone(), *revision, 3)
+            };
+            let last = store
+                .range_in_steps(&descending, random.usize(1..30))
+                .unwrap();
+            assert_eq!(
+                (last.count, last.more),
+                (found.count, found.count > 3),
+                "{step}: {op:?}"
+            );
+            let keys = expected.clone().rev().take(3).copied().map(key);
+            assert!(
+                last.kvs.into_iter().map(|kv| kv.key).eq(keys),
+                "{step}: {op:?}"
+            );
             let keys = expected
                 .take(if op.count_only { 0 } else { 3 })
                 .copied()
@@ -256,4 +273,24 @@ fn a_lock_does_not_visit_its_earlier_holders() {
     });
     // The tree is twice as deep.
     assert!(many < 3 * few, "{few} and {many} steps");
+}
+
+#[test]
+fn the_last_keys_of_a_range_cost_the_same_whatever_its_size() {
+    let [few, many] = [1_500, 15_000].map(|keys| {
+        let store = filled(keys);
+        let op = RangeOp {
+            sort_order: SortOrder::Descend,
+            ..page(all(), 0, 10)
+        };
+        steps(|| {
+            assert!(RangeEstimate::new(&op).step(&store.store, 100).is_some());
+            let found = store.range_in_steps(&op, 100).unwrap();
+            assert_eq!(
+                (found.count, &found.kvs[0].key),
+                (keys.into(), &key(2 * keys - 2))
+            );
+        })
+    });
+    assert!(many < 2 * few, "{few} and {many} steps");
 }

@@ -154,7 +154,7 @@ impl<V> KeyMap<V> {
         &'a self,
         bounds: KeyBounds<'_>,
         revision: i64,
-    ) -> impl Iterator<Item = (&'a Key, &'a V)> + use<'a, V> {
+    ) -> impl DoubleEndedIterator<Item = (&'a Key, &'a V)> + use<'a, V> {
         let items = self.walk(bounds, revision);
         items.map(|item| self.entry(Position(item.position())))
     }

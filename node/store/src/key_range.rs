@@ -50,7 +50,11 @@ impl KeyRange {
 
     /// Returns the part of the range after `key`.
     pub(crate) fn after_key(&self, key: &[u8]) -> Self {
-        let start = key_after(key);
+        self.starting_at(key_after(key))
+    }
+
+    /// Returns the part of the range from `start` on, which must be after the range's start.
+    pub(crate) fn starting_at(&self, start: Bytes) -> Self {
         match self {
             Self::Key(_) => Self::Span {
                 end: start.clone(),

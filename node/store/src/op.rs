@@ -196,6 +196,13 @@ impl RangeOp {
         }
     }
 
+    pub(crate) fn has_filters(&self) -> bool {
+        self.min_mod_revision != 0
+            || self.max_mod_revision != 0
+            || self.min_create_revision != 0
+            || self.max_create_revision != 0
+    }
+
     pub(crate) fn is_in_key_order(&self) -> bool {
         self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descend
     }
@@ -215,14 +222,10 @@ impl RangeOp {
     /// are needed. As in etcd, a sort target without a sort order doesn't count as an order here,
     /// although the answer is sorted by it.
     pub(crate) fn pairs_needed_max(&self) -> usize {
-        let has_filters = self.min_mod_revision != 0
-            || self.max_mod_revision != 0
-            || self.min_create_revision != 0
-            || self.max_create_revision != 0;
         let is_limited_first = self.sort_order == SortOrder::None || self.is_in_key_order();
         match self.limit_or_max() {
             _ if self.count_only => 0,
-            limit if is_limited_first && !has_filters => limit.saturating_add(1),
+            limit if is_limited_first && !self.has_filters() => limit.saturating_add(1),
             _ => usize::MAX,
         }
     }

@@ -3,6 +3,7 @@
 mod chunks;
 mod cold;
 mod count;
+mod tail;
 
 use bytes::Bytes;
 use raftery_fs::Fs;
@@ -11,6 +12,7 @@ pub use self::chunks::{ChunkedRange, RangeChunk, RangeEnd};
 pub use self::cold::ColdPairs;
 pub(crate) use self::cold::ColdSearch;
 use self::count::RangeCount;
+pub(crate) use self::tail::split_off_tail;
 use crate::answer::{answered_bytes, visits_for};
 use crate::error::{ReadError, StoreError, StoreIoError};
 use crate::history::{Attributes, RecordRef, VisibleWrite};
@@ -39,6 +41,8 @@ pub struct RangeRead {
     /// The part of the range that hasn't been visited.
     rest: Option<KeyRange>,
     count: i64,
+    /// Counts the keys before `rest`, if the answer needs none of them.
+    head: Option<Box<RangeCount>>,
     /// Counts `rest` once the answer needs no more pairs.
     counting: Option<Box<RangeCount>>,
     /// The number of pairs that passed the filters, as far as they are needed.
@@ -65,10 +69,12 @@ impl RangeRead {
     ) -> Result<Self, StoreError> {
         let revision = op.revision_or(current_revision);
         store.check_readable(revision, current_revision)?;
+        let (head, tail) = split_off_tail(&store.index, &op, revision).unzip();
         Ok(Self {
             current_revision,
             revision,
-            rest: Some(op.range.clone()),
+            head: head.map(|head| RangeCount::new(&store.index, &head, revision, false)),
+            rest: tail.or_else(|| Some(op.range.clone())),
             sorter: (!op.is_in_key_order()).then(Box::default),
             op,
             count: 0,
@@ -149,6 +155,12 @@ impl RangeRead {
         store.check_not_compacted(self.revision)?;
         self.sort();
         let mut visits_left = visits_max;
+        if let Some(head) = &mut self.head {
+            let Some(count) = head.step(&store.index, &mut visits_left) else {
+                return Ok(ColdPairs::none());
+            };
+            (self.count, self.head) = (count, None);
+        }
         if self.rest.is_some() {
             let mut wanted = self.find_pairs(store, &mut visits_left)?;
             if !self.needs_pairs()

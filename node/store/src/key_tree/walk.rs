@@ -1,5 +1,6 @@
 //! Visits a range of the tree, and passes over the subtrees whose counts are sufficient.
 
+use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
 
 use super::{Content, Item, KeyTree, Node, child_for, partition_point};
@@ -11,13 +12,23 @@ use crate::key_range::KeyBounds;
 pub(crate) struct Walk<'a> {
     revision: i64,
     /// The unvisited parts of the range. The last part comes first.
-    parts: Vec<Part<'a>>,
+    parts: VecDeque<Part<'a>>,
 }
 
 #[derive(Debug)]
 enum Part<'a> {
     Items { items: &'a [Item], changed_at: i64 },
     Nodes(&'a [Node]),
+}
+
+impl<'a> Part<'a> {
+    fn of(node: &'a Node) -> Self {
+        let changed_at = node.changed_at;
+        match &node.content {
+            Content::Leaf(items) => Self::Items { items, changed_at },
+            Content::Branch(children) => Self::Nodes(children),
+        }
+    }
 }
 
 impl KeyTree {
@@ -30,7 +41,7 @@ impl KeyTree {
     ) -> Walk<'_> {
         let mut walk = Walk {
             revision,
-            parts: Vec::with_capacity(8),
+            parts: VecDeque::with_capacity(8),
         };
         if let Some(root) = &self.root {
             walk.push_range(root, bounds, key_at);
@@ -61,7 +72,7 @@ impl<'a> Walk<'a> {
             }
         };
         loop {
-            match self.parts.last_mut()? {
+            match self.parts.back_mut()? {
                 Part::Items { items, changed_at } => {
                     while let Some(item) = items.split_off_first() {
                         if !passes_over(item.is_live().into(), *changed_at) {
@@ -72,22 +83,14 @@ impl<'a> Walk<'a> {
                 Part::Nodes(nodes) => {
                     if let Some(node) = nodes.split_off_first() {
                         if !passes_over(node.live, node.changed_at) {
-                            self.push_content(node);
+                            self.parts.push_back(Part::of(node));
                         }
                         continue;
                     }
                 }
             }
-            self.parts.pop();
+            self.parts.pop_back();
         }
-    }
-
-    fn push_content(&mut self, node: &'a Node) {
-        let changed_at = node.changed_at;
-        self.parts.push(match &node.content {
-            Content::Leaf(items) => Part::Items { items, changed_at },
-            Content::Branch(children) => Part::Nodes(children),
-        });
     }
 
     /// Adds the parts of `node` that lie within the bounds, so that the walk itself compares no keys.
@@ -100,7 +103,8 @@ impl<'a> Walk<'a> {
         let (from_start, to_end) = ((start, Bound::Unbounded), (Bound::Unbounded, end));
         match &node.content {
             _ if (start, end) == (Bound::Unbounded, Bound::Unbounded) => {
-                self.parts.push(Part::Nodes(std::slice::from_ref(node)));
+                self.parts
+                    .push_back(Part::Nodes(std::slice::from_ref(node)));
             }
             Content::Leaf(items) => {
                 let is_in = |bounds: KeyBounds<'_>, item: &Item| {
@@ -109,7 +113,7 @@ impl<'a> Walk<'a> {
                 let items = &items[partition_point(items, |item| !is_in(from_start, item))..];
                 let items = &items[..partition_point(items, |item| is_in(to_end, item))];
                 let changed_at = node.changed_at;
-                self.parts.push(Part::Items { items, changed_at });
+                self.parts.push_back(Part::Items { items, changed_at });
             }
             Content::Branch(children) => {
                 let child = |bound, otherwise| match bound {
@@ -119,7 +123,8 @@ impl<'a> Walk<'a> {
                 let (first, last) = (child(start, 0), child(end, children.len() - 1));
                 if first < last {
                     self.push_range(&children[last], to_end, key_at);
-                    self.parts.push(Part::Nodes(&children[first + 1..last]));
+                    self.parts
+                        .push_back(Part::Nodes(&children[first + 1..last]));
                     self.push_range(&children[first], from_start, key_at);
                 } else {
                     self.push_range(&children[first], (start, end), key_at);
@@ -135,5 +140,30 @@ impl Iterator for Walk<'_> {
     #[inline]
     fn next(&mut self) -> Option<Item> {
         self.advance(None)
+    }
+}
+
+impl DoubleEndedIterator for Walk<'_> {
+    fn next_back(&mut self) -> Option<Item> {
+        loop {
+            match self.parts.front_mut()? {
+                Part::Items { items, changed_at } => {
+                    while let Some(item) = items.split_off_last() {
+                        if item.is_live() || *changed_at > self.revision {
+                            return Some(*item);
+                        }
+                    }
+                }
+                Part::Nodes(nodes) => {
+                    if let Some(node) = nodes.split_off_last() {
+                        if node.live > 0 || node.changed_at > self.revision {
+                            self.parts.push_front(Part::of(node));
+                        }
+                        continue;
+                    }
+                }
+            }
+            self.parts.pop_front();
+        }
     }
 }
