@@ -10,13 +10,13 @@ mod error;
 mod login;
 mod merged_roles;
 mod readable;
+mod records;
 mod rights;
 mod role;
 mod secret;
 mod table;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,7 @@ pub use self::declaration::{Declaration, DeclaredUser};
 pub use self::error::AuthError;
 pub use self::login::{BACKUP_NAME, Login, MONITORING_NAME, Proof};
 use self::merged_roles::MergedRoles;
+use self::records::{Record, Records};
 pub use self::role::{Access, Permission, Role};
 pub use self::secret::{PasswordHash, TokenKey};
 pub use self::table::{TableUser, UserTable};
@@ -33,12 +34,9 @@ pub use self::table::{TableUser, UserTable};
 /// The name of the role that may do everything, and of the user who must have it when a client turns
 /// authentication on.
 pub const ROOT: &str = "root";
-/// The most that users and roles may take together. Each change copies their index, and an import brings all
-/// of them in one entry.
+/// The most that users and roles may take together. An import brings all of them in one entry.
 pub const AUTH_BYTES_MAX: usize = 4 << 20;
-/// The size that a user or a role counts for besides its texts.
-const RECORD_BYTES: usize = 128;
-/// The same for a permission, and for each role of a user.
+/// The size that a permission, or a role of a user, counts for besides its texts.
 const ITEM_BYTES: usize = 32;
 /// Users and roles take up to so many times their size in memory.
 const MEMORY_FACTOR: u64 = 8;
@@ -55,8 +53,8 @@ pub struct Auth {
     token_key: Option<TokenKey>,
     /// Tokens of earlier revisions are from before authentication was last turned off.
     tokens_from: u64,
-    users: BTreeMap<Arc<str>, Arc<User>>,
-    roles: BTreeMap<Arc<str>, Arc<Role>>,
+    users: Records<User>,
+    roles: Records<Role>,
     /// The digest of the last [`Declaration`], as long as that holds.
     declared_digest: String,
     #[serde(skip)]
@@ -80,8 +78,8 @@ impl Default for Auth {
             revision: 1,
             token_key: None,
             tokens_from: 0,
-            users: BTreeMap::new(),
-            roles: BTreeMap::new(),
+            users: Records::new(),
+            roles: Records::new(),
             declared_digest: String::new(),
             merged_roles: MergedRoles::default(),
         }
@@ -110,13 +108,13 @@ impl Auth {
     /// Returns the user with this name.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&User> {
-        self.users.get(name).map(|user| &**user)
+        self.users.get(name)
     }
 
     /// Returns the role with this name.
     #[must_use]
     pub fn role(&self, name: &str) -> Option<&Role> {
-        self.roles.get(name).map(|role| &**role)
+        self.roles.get(name)
     }
 
     /// Returns the names of all users, sorted.
@@ -129,7 +127,7 @@ impl Auth {
         self.roles.keys().map(|name| &**name)
     }
 
-    /// Estimates the memory of users and roles. This visits all of them.
+    /// Estimates the memory of users and roles.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.bytes() as u64 * MEMORY_FACTOR
@@ -137,10 +135,7 @@ impl Auth {
 
     /// Returns the size that [`AUTH_BYTES_MAX`] limits.
     fn bytes(&self) -> usize {
-        let users = (self.users.iter()).map(|(name, user)| name.len() + user.bytes());
-        let roles = (self.roles.iter()).map(|(name, role)| name.len() + role.bytes());
-        let records = users.chain(roles).map(|bytes| RECORD_BYTES + bytes);
-        self.declared_digest.len() + records.sum::<usize>()
+        self.declared_digest.len() + self.users.bytes() + self.roles.bytes()
     }
 
     fn count_change(&mut self) {
@@ -152,7 +147,9 @@ impl User {
     fn is_root(&self) -> bool {
         self.roles.contains(ROOT)
     }
+}
 
+impl Record for User {
     fn bytes(&self) -> usize {
         let roles = self.roles.iter().map(|role| ITEM_BYTES + role.len());
         self.password.as_ref().map_or(0, |hash| hash.0.len()) + roles.sum::<usize>()

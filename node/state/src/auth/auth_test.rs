@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -346,4 +347,19 @@ fn a_kept_user_is_declared_as_it_was() {
         ["bob", "ann"].map(|it| auth.declared_user(it)),
         [Some(user), None]
     );
+}
+
+#[test]
+fn a_change_copies_only_a_few_users() {
+    let add = |auth: Auth, number: usize| {
+        let (name, password) = (format!("user-{number}"), None);
+        auth.apply(AuthChange::AddUser { name, password }).unwrap()
+    };
+    let [few, many] = [500, 5_000].map(|users| {
+        let auth = (0..users).fold(Auth::default(), add);
+        let stored = postcard::to_stdvec(&auth).unwrap();
+        assert_eq!(postcard::from_bytes::<Auth>(&stored).unwrap(), auth);
+        allocation_counter::measure(|| drop(add(auth, users))).bytes_total
+    });
+    assert!(many < 2 * few, "{few} and {many} bytes");
 }

@@ -1,7 +1,6 @@
 //! Changes of users and roles.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -101,34 +100,35 @@ impl Auth {
                     roles: BTreeSet::new(),
                     tokens_from: next_revision,
                 };
-                self.users.insert(name.into(), Arc::new(user));
+                self.users.set(&name, user);
             }
             AuthChange::DeleteUser { name } => {
                 require(!is_enabled || name != ROOT, AuthError::InvalidChange)?;
-                self.users.remove(&*name).ok_or(AuthError::UserNotFound)?;
+                require(self.users.delete(&name), AuthError::UserNotFound)?;
             }
             AuthChange::ChangePassword { name, password } => {
-                let user = self.user_mut(&name)?;
-                user.password = user.password.take().and(Some(password));
-                user.tokens_from = next_revision;
+                self.edit_user(&name, |user| {
+                    user.password = user.password.take().and(Some(password));
+                    user.tokens_from = next_revision;
+                })?;
             }
             AuthChange::GrantRole { name, role } => {
                 let exists = role == ROOT || self.role(&role).is_some();
-                let user = self.user_mut(&name)?;
+                let is_new = self.edit_user(&name, |user| user.roles.insert(role))?;
                 require(exists, AuthError::RoleNotFound)?;
-                return Ok(user.roles.insert(role));
+                return Ok(is_new);
             }
             AuthChange::RevokeRole { name, role } => {
                 let locks_out = is_enabled && name == ROOT && role == ROOT;
                 require(!locks_out, AuthError::InvalidChange)?;
-                let was_granted = self.user_mut(&name)?.roles.remove(&role);
+                let was_granted = self.edit_user(&name, |user| user.roles.remove(&role))?;
                 require(was_granted, AuthError::RoleNotGranted)?;
             }
             AuthChange::AddRole { role } => {
                 require(!role.is_empty(), AuthError::RoleEmpty)?;
                 require(role.len() <= NAME_BYTES_MAX, AuthError::NameTooLong)?;
                 require(self.role(&role).is_none(), AuthError::RoleExists)?;
-                self.roles.insert(role.into(), Arc::default());
+                self.roles.set(&role, Role::default());
             }
             AuthChange::DeleteRole { role } => {
                 require(!is_enabled || role != ROOT, AuthError::InvalidChange)?;
@@ -161,17 +161,25 @@ impl Auth {
     }
 
     pub(super) fn delete_role(&mut self, role: &str) {
-        self.roles.remove(role);
-        for user in self.users.values_mut() {
+        self.roles.delete(role);
+        for (name, user) in self.users.clone().iter() {
             if user.roles.contains(role) {
-                Arc::make_mut(user).roles.remove(role);
+                let mut user = user.clone();
+                user.roles.remove(role);
+                self.users.set(name, user);
             }
         }
     }
 
-    fn user_mut(&mut self, name: &str) -> Result<&mut User, AuthError> {
-        let user = self.users.get_mut(name);
-        user.map(Arc::make_mut).ok_or(AuthError::UserNotFound)
+    fn edit_user<T>(
+        &mut self,
+        name: &str,
+        edit: impl FnOnce(&mut User) -> T,
+    ) -> Result<T, AuthError> {
+        let mut user = self.user(name).ok_or(AuthError::UserNotFound)?.clone();
+        let result = edit(&mut user);
+        self.users.set(name, user);
+        Ok(result)
     }
 
     fn edit_role(
@@ -179,10 +187,10 @@ impl Auth {
         name: &str,
         edit: impl FnOnce(&mut Vec<Permission>) -> Result<(), AuthError>,
     ) -> Result<(), AuthError> {
-        let role = self.roles.get_mut(name).ok_or(AuthError::RoleNotFound)?;
+        let role = self.role(name).ok_or(AuthError::RoleNotFound)?;
         let mut permissions = role.permissions().to_vec();
         edit(&mut permissions)?;
-        *role = Arc::new(Role::from(permissions));
+        self.roles.set(name, Role::from(permissions));
         Ok(())
     }
 

@@ -4,7 +4,6 @@
 //! survives a way through etcd's snapshot files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -110,7 +109,7 @@ impl Auth {
             self.declare_user(declared);
         }
         for name in gone {
-            self.users.remove(&*name);
+            self.users.delete(&name);
             self.delete_role(&role_of(&name));
         }
         self.token_key = self.token_key.take().or(declaration.enable);
@@ -120,8 +119,7 @@ impl Auth {
 
     fn declare_user(&mut self, declared: DeclaredUser) {
         let role = role_of(&declared.name);
-        self.roles
-            .insert((&*role).into(), Arc::new(declared.role()));
+        self.roles.set(&role, declared.role());
         let is_root = declared.is_root || declared.name == ROOT;
         let same = (self.user(&declared.name)).filter(|user| user.password == declared.password);
         let user = User {
@@ -131,7 +129,7 @@ impl Auth {
                 .chain([role])
                 .collect(),
         };
-        self.users.insert(declared.name.into(), Arc::new(user));
+        self.users.set(&declared.name, user);
     }
 }
 

@@ -5,6 +5,7 @@ use raftery_store::KeyRange;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::ITEM_BYTES;
+use super::records::Record;
 
 /// The use of keys that a permission grants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -88,8 +89,10 @@ impl Role {
     pub fn permissions(&self) -> &[Permission] {
         &self.permissions
     }
+}
 
-    pub(super) fn bytes(&self) -> usize {
+impl Record for Role {
+    fn bytes(&self) -> usize {
         let bytes = |it: &Permission| ITEM_BYTES + it.key.len() + it.range_end.len();
         self.permissions.iter().map(bytes).sum()
     }

@@ -1,7 +1,6 @@
 //! Users and roles as they travel in etcd's snapshot files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -68,10 +67,14 @@ impl Auth {
                 roles,
                 tokens_from: next.revision,
             };
-            next.users.entry(name.into()).or_insert(Arc::new(user));
+            if self.user(&name).is_none() {
+                next.users.set(&name, user);
+            }
         }
         for (name, role) in table.roles {
-            next.roles.entry(name.into()).or_insert(Arc::new(role));
+            if self.role(&name).is_none() {
+                next.roles.set(&name, role);
+            }
         }
         next.token_key = next.token_key.or(table.is_enabled.then_some(key));
         // The table may have users that the operator once declared.
