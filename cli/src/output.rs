@@ -79,6 +79,9 @@ pub(crate) fn fill<'a>(
 
 /// serde_json escapes only the control characters below the space.
 pub(crate) fn escape_controls(json: &str) -> String {
+    if json.is_ascii() && !json.contains('\x7f') {
+        return json.to_owned();
+    }
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         if c > ' ' && is_control(c) {

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use std::panic::resume_unwind;
 
 use anyhow::{Context, Result, ensure};
 use raftery_etcd_file::{Buckets, Record};
@@ -67,23 +68,33 @@ fn read(args: &SnapshotStatusArgs, progress: &Progress) -> Result<Report> {
          --skip-hash-check"
     );
     let total = file.file_bytes();
-    file.verify_checksum(|done| progress.report("Checking", Unit::Bytes, done, total))?;
-    let mut tally = Tally {
-        depth: args.depth,
-        ..Tally::default()
+    let count = || {
+        let mut tally = Tally {
+            depth: args.depth,
+            ..Tally::default()
+        };
+        let mut done = 0;
+        for record in file.records() {
+            let record = record?;
+            tally.add(&record);
+            done += record.bytes() as u64;
+            progress.report("Counting", Unit::Steps, done, total);
+        }
+        progress.wait("Checking");
+        anyhow::Ok(tally)
     };
-    let mut done = 0;
-    for record in file.records() {
-        let record = record?;
-        tally.add(&record);
-        done += record.bytes() as u64;
-        progress.report("Counting", Unit::Steps, done, total);
-    }
-    progress.wait("Computing the hash");
+    let (tally, checksum, hash) = std::thread::scope(|scope| {
+        let checksum = scope.spawn(|| file.verify_checksum(|_| {}));
+        let hash = scope.spawn(|| file.hash());
+        (count(), checksum.join(), hash.join())
+    });
+    // A wrong checksum explains the other errors.
+    checksum.unwrap_or_else(|panic| resume_unwind(panic))?;
+    let (tally, hash) = (tally?, hash.unwrap_or_else(|panic| resume_unwind(panic))?);
     let compact_revision = file.compact_revision()?;
     let (users, roles) = file.count_users_and_roles()?;
     Ok(Report {
-        hash: file.hash()?,
+        hash,
         revision: tally.revision.max(compact_revision),
         total_key: tally.existing.len(),
         total_size: file.database_bytes(),
