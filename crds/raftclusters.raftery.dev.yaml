@@ -69,6 +69,51 @@ spec:
                   `<name>-client` keeps all permissions. Removing this field deletes its users, and leaves
                   authentication on. A change restarts no pod.
                 properties:
+                  raftUsers:
+                    description: 'Lets teams get access with a RaftUser in their own namespace. Default: no RaftUser is admitted.'
+                    properties:
+                      namespaceSelector:
+                        description: 'The namespaces whose RaftUsers are admitted. {} selects all namespaces. Default: none.'
+                        properties:
+                          matchExpressions:
+                            description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                            items:
+                              description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                              properties:
+                                key:
+                                  description: key is the label key that the selector applies to.
+                                  type: string
+                                operator:
+                                  description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                  type: string
+                                values:
+                                  description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                  items:
+                                    type: string
+                                  type: array
+                              required:
+                              - key
+                              - operator
+                              type: object
+                            type: array
+                          matchLabels:
+                            additionalProperties:
+                              type: string
+                            description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                            type: object
+                        type: object
+                      prefix:
+                        description: |-
+                          The keys of each namespace, such as /teams/{namespace}/. spec.quotas must have a rule with each
+                          and size for the part before {namespace}.
+                        maxLength: 128
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a prefix that ends in /{namespace}/, such as /teams/{namespace}/
+                          rule: self.matches(r'^[^{}]*/\{namespace\}/$')
+                    required:
+                    - prefix
+                    type: object
                   users:
                     description: |-
                       Each user gets the Secret `<name>-user-<user>` with a certificate, unless
@@ -1222,6 +1267,61 @@ spec:
                   rule: '!has(self.retention) || (((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) >= 3600000 && ((self.retention.indexOf(''d'') < 0 ? 0 : 24 * duration(self.retention.substring(0, self.retention.indexOf(''d'')) + ''h'').getMilliseconds()) + duration(''0s'' + self.retention.substring(self.retention.indexOf(''d'') + 1)).getMilliseconds()) <= 315360000000)'
                 - message: 'spec.ledger.whenFull: DropOldest excludes spec.ledger.mongodb.managed.storage.maxSize, because it deletes documents before the volume would grow'
                   rule: '!has(self.whenFull) || self.whenFull != ''DropOldest'' || !self.?mongodb.?managed.?storage.?maxSize.hasValue()'
+              maintenance:
+                description: |-
+                  Weekly windows in which rollouts and moves may begin. Healing, rollbacks and requested restarts
+                  never wait. Default: they begin at once. A change restarts no pod.
+                properties:
+                  timeZone:
+                    description: 'The time zone of the windows, such as Europe/Berlin. Default: UTC.'
+                    maxLength: 64
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be the name of a time zone, such as Europe/Berlin or UTC
+                      rule: self.matches('^[A-Za-z]') && timestamp('2027-01-01T00:00:00Z').getHours(self) >= 0
+                  windows:
+                    description: The weekly windows.
+                    items:
+                      description: A time span that repeats each week.
+                      properties:
+                        days:
+                          description: 'The days on which the window opens: Monday, Tuesday, and so on. Default: every day.'
+                          items:
+                            enum:
+                            - Monday
+                            - Tuesday
+                            - Wednesday
+                            - Thursday
+                            - Friday
+                            - Saturday
+                            - Sunday
+                            type: string
+                          maxItems: 7
+                          type: array
+                        duration:
+                          description: How long it stays open, from 1m to 7d, such as 4h.
+                          maxLength: 32
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a duration with the units d, h, m, s or ms, such as 100ms, 1m30s, 1.5h or 7d
+                            rule: self.matches(r'^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)([0-9]+(\.[0-9]+)?(ms|s|m|h))*$')
+                        start:
+                          description: The time at which it opens, in quotes, such as "02:00".
+                          maxLength: 5
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a time of day from 00:00 to 23:59
+                            rule: self.matches(r'^([01]?[0-9]|2[0-3]):[0-5][0-9]$')
+                      required:
+                      - duration
+                      - start
+                      type: object
+                    maxItems: 21
+                    minItems: 1
+                    type: array
+                required:
+                - windows
+                type: object
               monitoring:
                 description: The PodMonitor for the Prometheus Operator. A change restarts no pod.
                 properties:
@@ -2990,6 +3090,10 @@ spec:
                   rule: self.matches(r'^v?(0|[1-9][0-9]*)(\.(0|[1-9][0-9]*)){2}(-[0-9A-Za-z.-]+)?$')
             type: object
             x-kubernetes-validations:
+            - message: 'spec.auth.raftUsers requires spec.clientAccess: MutualTLS without spec.tls.clientCASecretRef, because RaftUsers log in with certificates of the operator''s CA'
+              rule: '!has(self.auth) || !has(self.auth.raftUsers) || ((!has(self.clientAccess) || self.clientAccess == ''MutualTLS'') && !has(self.tls.clientCASecretRef))'
+            - message: 'spec.auth.raftUsers requires a rule in spec.quotas with each: true, a size, and the part of its prefix before {namespace}, so that one team cannot fill the cluster'
+              rule: '!has(self.auth) || !has(self.auth.raftUsers) || (has(self.quotas) && self.quotas.exists(q, has(q.each) && q.each && has(q.size) && q.prefix + ''{namespace}/'' == self.auth.raftUsers.prefix))'
             - message: 'spec.tls.clientCASecretRef requires spec.clientAccess: MutualTLS, because TLS and Plaintext ask clients for no certificate'
               rule: '!has(self.clientAccess) || self.clientAccess == ''MutualTLS'' || !has(self.tls.clientCASecretRef)'
             - message: 'with spec.tls.clientCASecretRef, spec.backup and spec.bootstrap.backup need a clientSecretRef: a certificate of that CA with the common name raftery:backup'

@@ -185,8 +185,9 @@ podAnnotations: {scrape: false}
         assert all(isinstance(text, str) for text in (*each["labels"].values(), *each["annotations"].values()))
         assert each.get("namespace") in (None, "2", "2026")
     assert pod(objects)["metadata"]["annotations"]["scrape"] == "false"
-    options = only(objects, "CustomResourceDefinition")["metadata"]["annotations"]["argocd.argoproj.io/sync-options"]
-    assert options == "Prune=false,Delete=false,ServerSideApply=true"
+    for crd in "crd", "raftusers.raftery.dev":
+        options = objects[f"CustomResourceDefinition/{crd}"]["metadata"]["annotations"]["argocd.argoproj.io/sync-options"]
+        assert options == "Prune=false,Delete=false,ServerSideApply=true"
     example = only(objects, "RaftCluster")["spec"]
     assert example["inheritedMetadata"] == {"labels": {"cost": "20261225", "audited": "true"}}
     assert example["ledger"] == {"mongodb": {"managed": {}}, "whenFull": "DropOldest"}
@@ -310,6 +311,15 @@ def test_the_operator_lists_limit_ranges_and_people_get_one_lease():
     assert DEFAULT[f"Role/{LEASE}-lease-reader"]["rules"] == [rule]
     assert [each["name"] for each in DEFAULT[f"RoleBinding/{LEASE}-lease-reader"]["subjects"]] == ["system:authenticated"]
     assert f"RoleBinding/{LEASE}-lease-reader" not in limited
+
+
+def test_teams_may_write_raft_users_but_not_their_status():
+    role = DEFAULT["ClusterRole/ops-shop-raftusers-edit"]
+    assert role["metadata"]["labels"]["rbac.authorization.k8s.io/aggregate-to-edit"] == "true"
+    assert [rule["resources"] for rule in role["rules"]] == [["raftusers"]]
+    cluster_wide = render("watchNamespaces: [a]")
+    roles = [each for each in cluster_wide.values() if each["kind"] == "ClusterRole"]
+    assert not any("secrets" in rule["resources"] for role in roles for rule in role["rules"])
 
 
 def guards(objects):

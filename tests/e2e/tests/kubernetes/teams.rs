@@ -137,7 +137,7 @@ async fn hundreds_of_users_outlast_a_restart_and_a_rotation() -> Outcome {
             resting[2],
             resting[0] - busy[0],
         );
-        ensure!(busy[0] - before[0] < 100 + 8 * 10 * count as u64 && resting[0] - busy[0] < 60);
+        assert!(busy[0] - before[0] < 100 + 8 * 10 * count as u64 && resting[0] - busy[0] < 60);
     }
     let kube = &teams[7].kube;
     let (_files, old) = client(kube, "u3").await?;

@@ -274,10 +274,10 @@ async fn a_watch_outlasts_a_member_and_reads_explain_quorum_loss() -> Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_exits_on_another_history() -> Outcome {
     let mut cluster = Cluster::started(1).await?;
-    let (raftery, data) = (Tool::raftery(&cluster)?, cluster.nodes[0].data_dir.clone());
+    let (raftery, data) = (Tool::raftery(&cluster)?, cluster.nodes[0].data.clone());
     let copy = cluster.directory().join("copy");
     cluster.nodes[0].kill()?;
-    ensure!(
+    assert!(
         Command::new("cp")
             .arg("-a")
             .args([&data, &copy])
