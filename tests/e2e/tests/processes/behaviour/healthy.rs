@@ -23,16 +23,17 @@ const SLOWNESS_FIT_MAX: i64 = 20;
 /// so each may lead.
 const ZONES: [(usize, usize, u64); 3] = [(0, 1, 3), (0, 2, 7), (1, 2, 15)];
 
-/// The four clusters run at the same time, so the idle ones are on a busy machine.
+/// The four clusters run at the same time, so the idle ones are on a busy machine. `PUTS` sets the higher load.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes an hour, or FOR seconds"]
 async fn healthy_clusters_are_left_alone() -> Outcome {
     let seconds = std::env::var("FOR").ok().filter(|text| !text.is_empty());
     let lasts = Duration::from_secs(seconds.map_or(Ok(SECONDS), |text| text.parse())?);
+    let puts = std::env::var("PUTS").map_or(Ok(PUTS_PER_SECOND_HEALTHY), |text| text.parse())?;
     let results = join_all([
         observe("idle, nearby", false, 0, lasts),
         observe("idle, across zones", true, 0, lasts),
-        observe("loaded, nearby", false, PUTS_PER_SECOND_HEALTHY, lasts),
+        observe("loaded, nearby", false, puts, lasts),
         observe("loaded, across zones", true, PUTS_PER_SECOND, lasts),
     ]);
     let failures = results.await.into_iter().filter_map(Result::err);
