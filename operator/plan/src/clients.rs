@@ -1,7 +1,7 @@
 //! What clients get from a cluster: why it refuses their writes, and who can serve their reads.
 
 use crate::decision::Obstacle;
-use crate::observed::{Alarm, Identity};
+use crate::observed::{Alarm, Identity, MemoryPressure, Space};
 use crate::view::ClusterView;
 
 /// Why a cluster refuses writes although its members run.
@@ -22,6 +22,14 @@ impl ClusterView<'_> {
             .or_else(|| self.refusal_for_disks())
             .or_else(|| self.refusal_for_quota())
             .or_else(|| self.refusal_for_memory())
+    }
+
+    /// Returns whether there is a [`Self::refusal`]. Its advice depends on the maintenance window, which depends on this.
+    pub(crate) fn refuses_writes(&self) -> bool {
+        self.is_corrupt()
+            || self.full_disks().is_some()
+            || self.space_at_quota().is_some()
+            || self.full_memory().is_some()
     }
 
     /// Returns whether the node at this ordinal runs, and has data that clients may read.
@@ -107,7 +115,8 @@ impl ClusterView<'_> {
         })
     }
 
-    fn refusal_for_disks(&self) -> Option<Refusal> {
+    /// Returns the pods with full volumes, if those stop all writes.
+    fn full_disks(&self) -> Option<Vec<String>> {
         let voters = || self.notes.members.iter().filter(|note| !note.is_learner);
         let full: Vec<String> = voters()
             .filter(|note| self.has_full_disk(note.ordinal))
@@ -117,12 +126,17 @@ impl ClusterView<'_> {
             .leader
             .is_some_and(|leader| leader.identity.refuses_data());
         let stops_majority = !full.is_empty() && full.len() * 2 >= voters().count();
+        (stops_leader || stops_majority).then_some(full)
+    }
+
+    fn refusal_for_disks(&self) -> Option<Refusal> {
+        let full = self.full_disks()?;
         let names = if full.is_empty() {
             "a member".to_owned()
         } else {
             full.join(", ")
         };
-        (stops_leader || stops_majority).then(|| Refusal {
+        Some(Refusal {
             obstacle: Obstacle::DiskFull,
             summary: format!(
                 "writes are refused because of the alarm NOSPACE: the volume of {names} is full"
@@ -131,14 +145,16 @@ impl ClusterView<'_> {
         })
     }
 
-    fn refusal_for_quota(&self) -> Option<Refusal> {
+    fn space_at_quota(&self) -> Option<Space> {
         let own = self.leader?.identity;
-        let space = own.space?;
-        let quota = space.quota_bytes;
         let has_alarm = |member| own.alarms.contains(&Alarm::NoSpace(member));
-        if !has_alarm(Some(own.member_id)) && !has_alarm(None) {
-            return None;
-        }
+        own.space
+            .filter(|_| has_alarm(Some(own.member_id)) || has_alarm(None))
+    }
+
+    fn refusal_for_quota(&self) -> Option<Refusal> {
+        let space = self.space_at_quota()?;
+        let quota = space.quota_bytes;
         // The leader's own alarm begins at most a sixteenth below the quota.
         if space.data_bytes < quota / 2 {
             return Some(Refusal {
@@ -174,7 +190,7 @@ impl ClusterView<'_> {
     }
 
     /// Each voter judges its own index, whose size differs slightly from the others'.
-    fn refusal_for_memory(&self) -> Option<Refusal> {
+    fn full_memory(&self) -> Option<MemoryPressure> {
         let of_voter = |ordinal| {
             self.node(ordinal)?
                 .identity
@@ -183,7 +199,11 @@ impl ClusterView<'_> {
                 .memory_pressure
         };
         let mut pressures = self.voters().filter_map(|voter| of_voter(voter.ordinal));
-        let full = pressures.find(|it| it.is_full && self.leader.is_some())?;
+        pressures.find(|it| it.is_full && self.leader.is_some())
+    }
+
+    fn refusal_for_memory(&self) -> Option<Refusal> {
+        let full = self.full_memory()?;
         let next = match self.leader?.identity.open {
             true => format!(
                 "Or delete keys, and compact to the current revision with {}.",

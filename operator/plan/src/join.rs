@@ -80,6 +80,9 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
         }
         return Some(hold);
     }
+    if let Some(stand_in) = stand_in_beside(view, learner) {
+        return Some(replace::swap(view, stand_in, learner));
+    }
     let config_index = view.config_index();
     Some(Decision::step(
         Step::Promote {
@@ -89,6 +92,25 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
         },
         format!("promote {learner} to a voter"),
     ))
+}
+
+/// Returns the additional voter of a finished replacement, if the learner shares its Kubernetes node or zone. If both
+/// voted, even for a moment, the loss of that place could end the quorum.
+fn stand_in_beside<'a>(
+    view: &ClusterView<'a>,
+    learner: PlacedMember<'a>,
+) -> Option<PlacedMember<'a>> {
+    let (replicas, place) = (view.spec.replicas, view.place(learner.ordinal)?);
+    let voter = view.voters().find(|it| it.ordinal == replicas)?;
+    let own = view.place(voter.ordinal)?;
+    let is_beside = own.node == place.node || (own.zone.is_some() && own.zone == place.zone);
+    let is_calm = view
+        .voters()
+        .all(|it| view.is_well(it) && view.difference(it).is_none());
+    let is_last_step =
+        replicas >= 3 && view.voter_count() == replicas && replace::started_count(view) == 0;
+    (is_beside && is_calm && is_last_step && !moves::worsens_spread(view, voter, place))
+        .then_some(voter)
 }
 
 /// A learner has no vote and no data of its own, but it keeps other members from joining.
@@ -168,7 +190,7 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
         view.replace_command(voter.ordinal)
     } else if view.voter_count() > 2
         && gates::may_disturb(view, voter).is_ok()
-        && frees_room(view, voter)
+        && frees_room(view, voter, ordinal)
     {
         let claim = view.spec.claim_name(voter.ordinal);
         let delete = view
@@ -186,10 +208,10 @@ fn wait(view: &ClusterView<'_>, ordinal: u32) -> Decision {
     wait.advise(advice)
 }
 
-/// Returns whether only a quota on pods is in the way, and the successor needs nothing that this voter lacks.
-fn frees_room<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
-    view.room_for_pods(&[], 1).is_err()
-        && !view.lacks_volume()
+/// Returns whether only a quota keeps the additional pod from being created, and the successor needs nothing that this
+/// voter lacks. The caller knows that a pod in the voter's place would be admitted.
+fn frees_room<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>, additional: u32) -> bool {
+    view.pod(additional).is_none()
         && !view.has_other_class(voter)
         && !view.must_leave_pool(voter.ordinal)
         && !view.must_leave_machine(voter.ordinal)

@@ -66,9 +66,16 @@ fn would_reduce_spread<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>, plac
         && !view.must_leave_machine(voter.ordinal)
         && !view.is_dead(voter)
         && view.fault(voter).is_none();
-    let after = || view.excess_after(Some((voter.ordinal, place))).into_iter();
-    is_optional
-        && after()
-            .zip(view.excess_after(None))
-            .any(|(after, now)| after > now)
+    is_optional && worsens_spread(view, voter, place)
+}
+
+pub(crate) fn worsens_spread(
+    view: &ClusterView<'_>,
+    voter: PlacedMember<'_>,
+    place: &Place,
+) -> bool {
+    let after = view.excess_after(Some((voter.ordinal, place))).into_iter();
+    after
+        .zip(view.excess_after(None))
+        .any(|(after, now)| after > now)
 }

@@ -155,7 +155,6 @@ fn plan_voter<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Dec
     }
     match reason {
         Reason::Slow if why_slow_member_waits(view, voter).is_some() => None,
-        Reason::StorageClass if view.is_outside_window() => None,
         Reason::StorageClass if is_busy(view, voter) || !view.is_well(voter) => None,
         // One whose pod already has the template cannot return, and would hold up the other moves.
         Reason::NodePool if is_busy(view, voter) && !view.is_dead(voter) => None,
@@ -202,10 +201,12 @@ fn reason<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> Option<Reason>
             && view.machine_state(voter.ordinal) == Some(MachineState::Lost));
     let is_slow =
         view.slow_since(voter).is_some() && fail_slow::why_not_replace(view, voter).is_none();
+    let moves =
+        volumes::must_move(view, voter) && (is_started(view, voter) || !view.is_outside_window());
     view.fault(voter)
         .map(Reason::Fault)
         .or(is_drained.then_some(Reason::Cordoned))
-        .or(volumes::must_move(view, voter).then_some(Reason::StorageClass))
+        .or(moves.then_some(Reason::StorageClass))
         .or(view
             .must_leave_pool(voter.ordinal)
             .then_some(Reason::NodePool))

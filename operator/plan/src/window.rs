@@ -55,7 +55,7 @@ impl ClusterView<'_> {
         };
         self.spec.next_window.is_some()
             && self.spec.replicas > 0
-            && self.refusal().is_none()
+            && !self.refuses_writes()
             && !has_no_quorum()
     }
 

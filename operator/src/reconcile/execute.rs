@@ -167,6 +167,7 @@ impl Pass<'_> {
             mongodb_plan: &prepared.mongodb_plan,
             mongodb_problem: self.memory.mongodb_failure.as_ref().map(problem),
             mongodb_held: self.memory.mongodb_held.as_deref(),
+            is_mongodb_refused: self.memory.is_mongodb_refused,
             backup,
             backup_problem: self.memory.backup_failure.as_ref().map(problem),
             rollout: prepared.rollout.as_ref(),
@@ -285,6 +286,14 @@ impl Pass<'_> {
             writer.desired = desired;
             let result = writer.apply_mongodb(seen, plan, held.is_none()).await;
             record(&mut self.memory.mongodb_failure, result);
+            let (wanted, proven) = (
+                desired.spec.ledger.managed(),
+                &prepared.notes.proven_mongodb,
+            );
+            let is_changed = (wanted.zip(proven.as_ref())).is_some_and(|(wanted, proven)| {
+                serde_json::json!(wanted.resources) != proven.settings
+            });
+            self.memory.is_mongodb_refused = held.is_some() && is_changed;
             self.memory.mongodb_held = held.or(advice);
         }
     }

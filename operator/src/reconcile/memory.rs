@@ -103,6 +103,7 @@ pub(super) struct Memory {
     pub(super) mongodb_failure: Option<Failure>,
     /// Why a working MongoDB does not get its due restart.
     pub(super) mongodb_held: Option<String>,
+    pub(super) is_mongodb_refused: bool,
     mongodb_plan: mongodb::Plan,
     pub(super) backup_failure: Option<Failure>,
     pub(super) backup_silence: BackupSilence,

@@ -468,3 +468,13 @@ async fn resources_that_stop_mongodb_are_rolled_back() {
         world.edit(DEMO, restart(retry)).await;
     }
 }
+
+#[tokio::test]
+async fn refused_resources_of_mongodb_count_as_not_applied() {
+    let mut world = serving(&json!({})).await;
+    world.api.refuse_pods(403, "a policy forbids it");
+    let more = json!({"resources": {"requests": {"cpu": "3"}}});
+    world.edit(DEMO, json!({"spec": managed(&more)})).await;
+    assert_reports(&world, "a policy forbids it");
+    world.change_memory("demo", |it| assert!(it.is_mongodb_refused));
+}

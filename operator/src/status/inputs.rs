@@ -28,6 +28,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) mongodb_problem: Option<Problem>,
     /// Why a working MongoDB does not get its due restart.
     pub(crate) mongodb_held: Option<&'a str>,
+    /// Whether that holds back a change of its resources.
+    pub(crate) is_mongodb_refused: bool,
     pub(crate) backup: &'a BackupInputs,
     pub(crate) backup_problem: Option<Problem>,
     pub(crate) rollout: Option<&'a RolloutStatus>,

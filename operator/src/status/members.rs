@@ -231,6 +231,7 @@ mod tests {
             mongodb_plan: &Default::default(),
             mongodb_problem: None,
             mongodb_held: None,
+            is_mongodb_refused: false,
             backup: &crate::status::inputs::BackupInputs::default(),
             backup_problem: None,
             monitoring: None,

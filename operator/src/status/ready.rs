@@ -110,12 +110,8 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     {
         return ConditionValue::no(ROLLOUT_FAILED, &failure.summary);
     }
-    if let Some(why) = inputs
-        .backup
-        .held
-        .as_ref()
-        .filter(|_| inputs.backup.is_change_refused)
-    {
+    let backup = (inputs.backup.held.as_deref()).filter(|_| inputs.backup.is_change_refused);
+    if let Some(why) = backup.or(inputs.mongodb_held.filter(|_| inputs.is_mongodb_refused)) {
         return ConditionValue::no("SpecNotApplied", why);
     }
     ConditionValue::yes("AllMembersReady", "all members vote and are ready")

@@ -67,6 +67,7 @@ pub(super) fn status_for(
         mongodb_plan: &Default::default(),
         mongodb_problem: None,
         mongodb_held: None,
+        is_mongodb_refused: false,
         backup: &BackupInputs::default(),
         backup_problem: None,
         monitoring: None,

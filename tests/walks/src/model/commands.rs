@@ -2,7 +2,9 @@
 //! lacks a name or its namespace, breaks a rule.
 
 use raftery_plan::restore::ABANDON_RESTORE_ANNOTATION;
-use raftery_plan::{ClusterId, Plan, SKIP_ADMISSION_ANNOTATION};
+use raftery_plan::{
+    ACCEPT_SPREAD_ANNOTATION, ClusterId, Plan, SKIP_ADMISSION_ANNOTATION, SKIP_QUEUE_ANNOTATION,
+};
 
 use super::admission::ADAPTED;
 use super::{BROKEN_RULE, Model, Power, Scarcity};
@@ -19,6 +21,8 @@ pub(crate) enum Command<'a> {
     Scale(u32),
     Resume,
     SkipAdmission,
+    SkipQueue,
+    AcceptReducedSpread,
     AnnotateRestore(&'a str),
     AbandonRestore(ClusterId),
     WithdrawRecovery,
@@ -67,6 +71,8 @@ impl Model {
             Command::Scale(replicas) => self.edit(|spec| spec.replicas = replicas),
             Command::Resume => self.edit(|spec| spec.paused = false),
             Command::SkipAdmission => self.skips_admission = true,
+            Command::SkipQueue => self.set_window(true),
+            Command::AcceptReducedSpread => self.spec.accepts_reduced_spread = true,
             Command::AnnotateRestore(value) => self.annotate_restore(value),
             Command::AbandonRestore(id) => self.restores.abandon = Some(id),
             Command::WithdrawRecovery => self.spec.recover = None,
@@ -152,7 +158,12 @@ impl Model {
                 Command::WithdrawRecovery
             }
             ["annotate", "--overwrite", "raftcluster", "demo", pair] => {
+                let is_current = |generation: &str| generation == spec.generation.to_string();
                 match pair.split_once('=')? {
+                    (SKIP_QUEUE_ANNOTATION, it) if is_current(it) => Command::SkipQueue,
+                    (ACCEPT_SPREAD_ANNOTATION, it) if is_current(it) => {
+                        Command::AcceptReducedSpread
+                    }
                     (SKIP_ADMISSION_ANNOTATION, "true") => Command::SkipAdmission,
                     ("raftery.dev/restore", value) => Command::AnnotateRestore(value),
                     (ABANDON_RESTORE_ANNOTATION, id) => Command::AbandonRestore(id.parse().ok()?),

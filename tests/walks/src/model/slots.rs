@@ -47,7 +47,9 @@ impl Model {
             );
         }
         let moves_volume = matches!(plan.step, Some(Step::StartReplacement { .. }))
-            && plan.summary.contains("storage class");
+            && plan
+                .summary
+                .contains("its volume does not have the storage class");
         let rebalances =
             plan.notes.spread.moving.is_some() && plan.notes.spread.moving != notes.spread.moving;
         self.require(

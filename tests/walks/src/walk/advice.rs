@@ -81,6 +81,8 @@ impl Walk<'_> {
             | Command::Replace(_)
             | Command::Uncordon(_) => true,
             Command::Read
+            | Command::SkipQueue
+            | Command::AcceptReducedSpread
             | Command::WithdrawRecovery
             | Command::DeletePod(_)
             | Command::Recover(_)

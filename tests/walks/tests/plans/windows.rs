@@ -1,3 +1,4 @@
+use raftery_plan::{Alarm, FailSlow};
 use raftery_walks::{Flaw, Model, Topology, printed};
 
 use crate::spread::cluster;
@@ -78,7 +79,7 @@ fn healing_waits_for_no_window_and_keeps_the_template() {
 fn urgent_changes_and_cures_wait_for_no_window() {
     let causes: [fn(&mut Model); 2] = [
         |model| model.spec.is_template_urgent = true,
-        |model| (0..3).for_each(|ordinal| model.set_full(ordinal, true)),
+        |model| model.raft.alarm = Some(Alarm::NoSpace(None)),
     ];
     for cause in causes {
         let mut model = closed();
@@ -109,4 +110,15 @@ fn only_a_move_off_a_cordoned_node_begins_outside_a_window() {
     model.set_window(true);
     model.run(900);
     assert!(model.claims.values().any(|it| it.machine == Some(machine)));
+}
+
+#[test]
+fn a_move_that_waits_does_not_keep_a_slow_member() {
+    let mut model = closed();
+    model.spec.fail_slow = FailSlow::Replace;
+    model.set_class("fast");
+    let slow = model.member_at(1).unwrap();
+    model.set_flaw(1, Some(Flaw::Slow));
+    model.run(1800);
+    assert!(model.voters().all(|it| it != slow), "{}", model.plan());
 }
