@@ -155,6 +155,9 @@ impl FakeApi {
     }
 }
 
+/// A Service with this `nodePort` is refused.
+pub(crate) const TAKEN_NODE_PORT: u16 = 30_001;
+
 impl State {
     fn store(&mut self, path: &str, mut object: Value) -> Value {
         self.version += 1;
@@ -189,6 +192,9 @@ impl State {
             faults.find(|(known, part, _)| known == method && path.contains(part))
         {
             return Err(*code);
+        }
+        if body["spec"]["ports"][0]["nodePort"] == TAKEN_NODE_PORT {
+            return Err(422);
         }
         if query.contains("dryRun=All") {
             let name = body["metadata"]["name"].as_str().unwrap_or_default();

@@ -62,5 +62,5 @@ pub(crate) use pdb::pdb;
 pub(crate) use pod::{DATA_VOLUME, DRAIN_SECONDS, NODE_CONTAINER};
 pub(crate) use pod_monitor::{PodMonitor, Scrape, members_job, pod_monitor};
 pub(crate) use secret_metadata::with_spec_metadata;
-pub(crate) use services::{client_service, fence_of, peers_service};
+pub(crate) use services::{client_service, exposed_like, fence_of, peers_service};
 pub(crate) use statefulset::{is_rendered_alike, statefulset, template_annotation};

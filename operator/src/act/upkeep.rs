@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::Service;
 use raftery_plan::{ClusterView, Fence, Plan, Workload};
 
 use super::draining::returning_label;
@@ -10,7 +11,7 @@ use crate::api::with_unit;
 use crate::error::Error;
 use crate::observe::template_of;
 use crate::resources::{
-    LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service,
+    LABEL_HAS_DATA, LABEL_REPLACES_LINEAGE, VERSION_ANNOTATION, client_service, exposed_like,
     needs_network_policy, network_policy, peers_service, restore, steering,
 };
 
@@ -72,18 +73,15 @@ impl Writer<'_> {
             let policy = network_policy(desired, self.objects.client.default_namespace(), teams);
             results.push(self.apply(children.network_policy.as_deref(), policy).await);
         }
-        results.extend([
+        results.push(
             self.apply(children.peers_service.as_deref(), peers_service(desired))
                 .await,
-            self.apply(
-                children.client_service.as_deref(),
-                restore::with_notes(
-                    &plan.notes,
-                    self.with_draining(client_service(desired, includes_unready, fence)),
-                ),
-            )
-            .await,
-        ]);
+        );
+        let service = self.with_draining(client_service(desired, includes_unready, fence));
+        results.push(
+            self.apply_client_service(restore::with_notes(&plan.notes, service))
+                .await,
+        );
         results.push(self.adopt_secrets().await);
         for (ordinal, claim) in &children.claims {
             let seen = self
@@ -118,6 +116,19 @@ impl Writer<'_> {
             self.retry_creation(set).await;
         }
         worst(results)
+    }
+
+    /// A restore and a removal wait for the selector, so it is also written if `spec.clientService` is refused.
+    async fn apply_client_service(&mut self, wanted: Service) -> Result<(), Error> {
+        let live = self.snapshot.children.client_service.as_deref();
+        let result = self.apply(live, wanted.clone()).await;
+        match live.filter(|_| result.is_err()) {
+            Some(live) => worst(vec![
+                result,
+                self.apply(Some(live), exposed_like(live, wanted)).await,
+            ]),
+            None => result,
+        }
     }
 
     fn may_need_template(&self, plan: &Plan, workload: &Workload, hash: &str) -> bool {

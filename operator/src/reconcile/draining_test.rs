@@ -5,7 +5,8 @@ use raftery_walks::Model;
 use serde_json::{Value, json};
 
 use super::pass::Pass;
-use super::world_test::{CORE, POD, World};
+use super::world_test::{CORE, DEMO, POD, World};
+use crate::fake_api_test::TAKEN_NODE_PORT;
 use crate::resources::LABEL_SERVES;
 
 fn selected(world: &World) -> Value {
@@ -80,4 +81,18 @@ async fn the_service_keeps_the_pods_of_an_earlier_operator() {
         [Value::Null, Value::Null]
     );
     assert!(remove(&mut world, true).await);
+}
+
+#[tokio::test]
+async fn a_taken_node_port_does_not_hold_up_the_selector() {
+    let mut world = World::running(&json!({})).await;
+    let service = json!({"type": "NodePort", "nodePort": TAKEN_NODE_PORT});
+    (world.api).patch(DEMO, &json!({"spec": {"clientService": service}}));
+    (world.edit(POD, json!({"metadata": {"labels": {LABEL_SERVES: null}}}))).await;
+    let spec = world.object(&format!("{CORE}/services/demo-client"))["spec"].take();
+    assert_eq!(
+        (selected(&world), &spec["type"]),
+        (Value::Null, &json!("ClusterIP"))
+    );
+    assert!(world.stalled("demo").1.contains("demo-client"));
 }

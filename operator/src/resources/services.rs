@@ -94,6 +94,24 @@ pub(crate) fn client_service(
     service
 }
 
+/// Returns the wanted client Service with the settings of `spec.clientService` that the live one has.
+pub(crate) fn exposed_like(live: &Service, mut wanted: Service) -> Service {
+    let (live, spec) = (
+        live.spec.clone().unwrap_or_default(),
+        wanted.spec.get_or_insert_default(),
+    );
+    for port in spec.ports.iter_mut().flatten() {
+        let same = live.ports.iter().flatten().find(|it| it.name == port.name);
+        port.node_port = same.and_then(|it| it.node_port);
+    }
+    spec.type_ = live.type_;
+    spec.external_traffic_policy = live.external_traffic_policy;
+    spec.load_balancer_source_ranges = live.load_balancer_source_ranges;
+    spec.load_balancer_class = live.load_balancer_class;
+    spec.ip_family_policy = live.ip_family_policy;
+    wanted
+}
+
 /// Returns the fence of a client Service, if its selector enforces it.
 pub(crate) fn fence_of(service: &Service) -> Option<Fence> {
     let fence: Fence = serde_json::from_str(service.annotations().get(FENCE_ANNOTATION)?).ok()?;

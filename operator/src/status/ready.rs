@@ -111,7 +111,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
         return ConditionValue::no(ROLLOUT_FAILED, &failure.summary);
     }
     let backup = (inputs.backup.held.as_deref()).filter(|_| inputs.backup.is_change_refused);
-    if let Some(why) = backup.or(inputs.mongodb_held.filter(|_| inputs.is_mongodb_refused)) {
+    let mongodb = inputs.mongodb_held.filter(|_| inputs.is_mongodb_refused);
+    let names_image = (inputs.desired.spec.ledger.managed()).is_some_and(|it| it.image.is_some());
+    let image = (inputs.mongodb_plan.image.warning.as_deref()).filter(|_| names_image);
+    if let Some(why) = backup.or(mongodb).or(image) {
         return ConditionValue::no("SpecNotApplied", why);
     }
     ConditionValue::yes("AllMembersReady", "all members vote and are ready")

@@ -221,7 +221,7 @@ async fn wait_for_admitted(demo: &RaftCluster, count: usize) -> Result<()> {
 /// Returns the operator's API requests, its CPU time in ticks, and its memory in KiB.
 async fn operator_usage() -> Result<[u64; 3]> {
     let pod = Installation::MAIN.active_replica().await?;
-    let (_, metrics) = http::get(&format!("http://{}:8081/metrics", ip(&pod)?)).await?;
+    let (_, metrics) = http::get(&format!("http://{}:8080/metrics", ip(&pod)?)).await?;
     let process = pods::operator_process(&pod)?;
     let [stat, status] =
         ["stat", "status"].map(|it| std::fs::read_to_string(format!("/proc/{process}/{it}")));
