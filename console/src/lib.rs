@@ -165,8 +165,9 @@ impl Monitor {
     /// # Errors
     /// If the cluster can't be reached, or refuses the user.
     pub async fn start(cluster: Rc<dyn Cluster>) -> Result<Self> {
+        let began = tokio::time::Instant::now();
         let members = Members::reach(cluster).await?;
-        tokio::join!(members.poll_rest(), members.poll_quotas());
+        tokio::join!(members.poll_rest(began), members.poll_quotas());
         Ok(Self(members))
     }
 

@@ -31,6 +31,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const STRAGGLERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(500);
+/// A member that resumes is in contact with the others again after this time.
+const REJOIN_TIME: Duration = Duration::from_secs(1);
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(5);
 const QUOTAS_PERIOD: Duration = Duration::from_secs(2);
 /// The diagnosis lists this many prefixes of each quota.
@@ -142,7 +144,7 @@ impl Members {
 
     /// Asks the addresses that have neither answered nor failed, such as those that the first answers have named.
     /// Asks all members once more if their answers disagree.
-    pub(crate) async fn poll_rest(&self) {
+    pub(crate) async fn poll_rest(&self, began: Instant) {
         let mut links = self.renew_links();
         links.retain(|link| matches!(link.contact.borrow().view, Err(None)));
         let poll = async |link: &Rc<Link>| {
@@ -153,7 +155,12 @@ impl Members {
             }
         };
         join_all(links.iter().map(poll)).await;
-        if self.sightings().may_be_split() {
+        // The others have answered before a frozen member resumed.
+        let has_resumed = began.elapsed() >= POLL_PERIOD && self.sightings().has_unheard_member();
+        if has_resumed {
+            sleep(REJOIN_TIME).await;
+        }
+        if has_resumed || self.sightings().may_be_split() {
             join_all(self.answering().iter().map(|(_, link)| poll(link))).await;
         }
     }

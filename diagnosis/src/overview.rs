@@ -388,6 +388,13 @@ impl Sightings {
         self.confirmed().filter(|view| view.id == view.leader)
     }
 
+    /// Returns true if a member responds that the leader does not hear. It may just have resumed.
+    #[must_use]
+    pub fn has_unheard_member(&self) -> bool {
+        let mut peers = self.leader().into_iter().flat_map(|it| &it.members);
+        peers.any(|it| self.view(it.id).is_some() && self.is_heard(it) == Some(false))
+    }
+
     /// Returns whether the leader hears this follower, if the leader responds.
     fn is_heard(&self, peer: &Peer) -> Option<bool> {
         self.leader().and(peer.progress).map(|it| it.is_active)

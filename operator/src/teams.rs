@@ -13,4 +13,4 @@ mod directory;
 mod secret;
 
 pub(crate) use controller::run;
-pub(crate) use directory::{Directory, Issuing, Verdicts};
+pub(crate) use directory::{Directory, Issuing};

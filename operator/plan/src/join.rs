@@ -1,6 +1,7 @@
 //! Adds members, one learner at a time, until every wanted ordinal has a voter.
 
 use crate::decision::{Decision, Obstacle};
+use crate::moves::ACCEPT_SPREAD_ANNOTATION;
 use crate::step::Step;
 use crate::view::{ClusterView, PlacedMember, Presence};
 use crate::{audition, disks, gates, moves, node_pool, replace, scale_up, size};
@@ -24,7 +25,7 @@ fn add_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
     if !view.may_join(ordinal) {
         return None;
     }
-    if let Some(hold) = moves::hold(view, ordinal) {
+    if let Some(hold) = hold_move(view, ordinal) {
         return Some(hold);
     }
     let incarnation = view.node(ordinal)?.incarnation;
@@ -68,7 +69,7 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
     // Raft only swaps a minority of the voters. Smaller clusters grow first and shrink afterwards.
     let hold = scale_up::hold(view);
     let is_complete = view.voter_count() >= view.spec.replicas.max(3) || hold.is_some();
-    let reduction = moves::hold(view, ordinal);
+    let reduction = hold_move(view, ordinal);
     if let Some(voter) = replace::outgoing(view).filter(|_| is_complete && reduction.is_none()) {
         return Some(replace::swap(view, voter, learner));
     }
@@ -92,6 +93,35 @@ fn advance_learner<'a>(view: &ClusterView<'a>, learner: PlacedMember<'a>) -> Opt
         },
         format!("promote {learner} to a voter"),
     ))
+}
+
+/// Returns what must happen instead, if the node at this ordinal must not take over the outgoing vote.
+fn hold_move(view: &ClusterView<'_>, newcomer: u32) -> Option<Decision> {
+    let (voter, place) = (replace::outgoing(view)?, view.place(newcomer)?);
+    if !moves::would_reduce_spread(view, voter, place) {
+        return None;
+    }
+    let mut places = view.observed.schedulable.iter();
+    let has_better_place = places.any(|it| !moves::would_reduce_spread(view, voter, it));
+    if has_better_place && let Some(wipe) = disks::reschedule(view, newcomer) {
+        return Some(wipe);
+    }
+    let spec = view.spec;
+    let accept = spec.kubectl(&format!(
+        "annotate --overwrite raftcluster {} {ACCEPT_SPREAD_ANNOTATION}={}",
+        spec.name, spec.generation
+    ));
+    let wait = Decision::wait(format!(
+        "waiting to move {}: {} was scheduled on Kubernetes node {}, so too many voters would share a node or a zone",
+        voter.member.name,
+        spec.pod_name(newcomer),
+        place.node
+    ));
+    Some(wait.because(Obstacle::PodUnschedulable).advise(format!(
+        "Add a Kubernetes node that fits, in a zone with fewer voters, or undo the change with {}. To accept that one \
+         failure may then stop the cluster, run {accept}.",
+        spec.edit_command()
+    )))
 }
 
 /// Returns the additional voter of a finished replacement, if the learner shares its Kubernetes node or zone. If both

@@ -3,42 +3,12 @@
 //! The size of a pool says nothing, because a pool may grow when a pod waits for it. So the move begins, and the
 //! place of each successor decides whether it may join.
 
-use crate::decision::{Decision, Obstacle};
 use crate::domains::Place;
 use crate::view::{ClusterView, PlacedMember};
-use crate::{disks, replace, volumes};
+use crate::volumes;
 
 /// Its value is a generation, so that one which is left behind lets no later move pass.
 pub const ACCEPT_SPREAD_ANNOTATION: &str = "raftery.dev/accept-reduced-spread";
-
-/// Returns what must happen instead, if the node at this ordinal must not take over the outgoing vote.
-pub(crate) fn hold(view: &ClusterView<'_>, newcomer: u32) -> Option<Decision> {
-    let (voter, place) = (replace::outgoing(view)?, view.place(newcomer)?);
-    if !would_reduce_spread(view, voter, place) {
-        return None;
-    }
-    let mut places = view.observed.schedulable.iter();
-    let has_better_place = places.any(|it| !would_reduce_spread(view, voter, it));
-    if has_better_place && let Some(wipe) = disks::reschedule(view, newcomer) {
-        return Some(wipe);
-    }
-    let spec = view.spec;
-    let accept = spec.kubectl(&format!(
-        "annotate --overwrite raftcluster {} {ACCEPT_SPREAD_ANNOTATION}={}",
-        spec.name, spec.generation
-    ));
-    let wait = Decision::wait(format!(
-        "waiting to move {}: {} was scheduled on Kubernetes node {}, so too many voters would share a node or a zone",
-        voter.member.name,
-        spec.pod_name(newcomer),
-        place.node
-    ));
-    Some(wait.because(Obstacle::PodUnschedulable).advise(format!(
-        "Add a Kubernetes node that fits, in a zone with fewer voters, or undo the change with {}. To accept that one \
-         failure may then stop the cluster, run {accept}.",
-        spec.edit_command()
-    )))
-}
 
 /// Returns whether the blank node that waits to join would keep the spread in place of another voter, but not of this
 /// one. Its pod was scheduled before the operator chose the next voter to move.
@@ -58,7 +28,11 @@ fn is_due(view: &ClusterView<'_>, voter: PlacedMember<'_>) -> bool {
 }
 
 /// Healing, drains and requested replacements take any place.
-fn would_reduce_spread<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>, place: &Place) -> bool {
+pub(crate) fn would_reduce_spread<'a>(
+    view: &ClusterView<'a>,
+    voter: PlacedMember<'a>,
+    place: &Place,
+) -> bool {
     let is_optional = is_due(view, voter)
         && !view.spec.accepts_reduced_spread
         && view.spec.replace != Some(voter.member.id)

@@ -182,3 +182,6 @@ fn judge(terms: &Terms<'_>, applicant: &Applicant) -> Verdict {
 fn refused(reason: &'static str, message: String) -> Verdict {
     Verdict::Refused { reason, message }
 }
+
+/// By user name, each with the generation of the RaftUser that was judged.
+pub type Verdicts = BTreeMap<String, (Option<i64>, Verdict)>;

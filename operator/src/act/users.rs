@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftery_plan::teams::Verdict;
+use raftery_plan::teams::{Verdict, Verdicts};
 use raftery_proto::admin::{DeclareUsersRequest, DeclaredUser};
 use tonic::Request;
 
@@ -10,7 +10,6 @@ use crate::api::{DesiredCluster, UserSpec};
 use crate::error::Error;
 use crate::observe::{CHANGE_TIMEOUT, Passwords, Snapshot};
 use crate::resources::client_profile;
-use crate::teams::Verdicts;
 
 /// Additional time for each password, which the leader must hash.
 const PASSWORD_TIMEOUT: Duration = Duration::from_millis(500);

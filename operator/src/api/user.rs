@@ -6,9 +6,9 @@ use raftery_plan::teams;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
+use sha2::{Digest, Sha256};
 
 use super::patterns::{DNS_LABEL, KEY_PREFIX};
-use crate::template::short_hash;
 
 /// The access that the user asks for.
 #[allow(
@@ -108,7 +108,7 @@ impl RaftUser {
 
     /// The API server chooses the UID, so an old certificate never names a later object.
     pub(crate) fn user_name(&self) -> String {
-        let id = short_hash(&self.uid().unwrap_or_default());
+        let id = hex::encode(&Sha256::digest(self.uid().unwrap_or_default())[..8]);
         teams::user_name(&self.namespace().unwrap_or_default(), &id)
     }
 }

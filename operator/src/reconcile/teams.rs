@@ -6,14 +6,14 @@ use std::sync::Arc;
 use kube::core::SelectorExt;
 use kube::{Resource, ResourceExt};
 use raftery_plan::certificates::ClientSecret;
-use raftery_plan::teams::{self, Applicant, NAMESPACE_PLACEHOLDER, Terms};
+use raftery_plan::teams::{self, Applicant, NAMESPACE_PLACEHOLDER, Terms, Verdicts};
 use raftery_plan::{ClusterView, Plan, users};
 
 use super::pass::Pass;
 use crate::api::{ClientAccess, DesiredCluster, OperatorNotes};
 use crate::observe::{Snapshot, template_of};
 use crate::status::UsersInputs;
-use crate::teams::{Issuing, Verdicts};
+use crate::teams::Issuing;
 
 /// From this cluster version on, no member gives the certificate of a RaftUser any permission while authentication is
 /// off, and no member can be downgraded to one that would.

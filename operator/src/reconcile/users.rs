@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raftery_plan::ClusterView;
 use raftery_plan::certificates::{ClientSecret, Holder};
+use raftery_plan::teams::Verdicts;
 use raftery_plan::users::{self, Inputs, Plan};
 use tracing::info;
 
@@ -14,7 +15,6 @@ use crate::api::{ClientAccess, DesiredCluster};
 use crate::events;
 use crate::observe::{Passwords, Snapshot};
 use crate::status::UsersInputs;
-use crate::teams::Verdicts;
 use crate::template::{Template, fingerprint};
 
 impl Pass<'_> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raftery_plan::teams::Verdicts;
 use raftery_plan::{ClusterView, Plan, PlanState, backup_stop, certificates, users};
 
 use super::conditions::ConditionValue;
@@ -9,7 +10,6 @@ use super::problem::Problem;
 use crate::api::{BackupStatus, DesiredCluster, RolloutStatus};
 use crate::backup::{BackupPlan, Stage};
 use crate::observe::{BackupReport, ObservedBackup, ObservedMongodb, Passwords, Snapshot};
-use crate::teams::Verdicts;
 
 pub(crate) struct StatusInputs<'a> {
     pub(crate) desired: &'a DesiredCluster,

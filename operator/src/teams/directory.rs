@@ -1,6 +1,6 @@
 //! The RaftUsers and Namespaces that the operator has seen, and what each cluster offers to its RaftUsers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,18 +14,18 @@ use kube::runtime::reflector::store::Writer;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt};
-use raftery_plan::teams::Verdict;
+use raftery_plan::teams::Verdicts;
 
 use crate::api::RaftUser;
 use crate::kubernetes::{WatchedCluster, watch_optional};
 use crate::observe::Credentials;
 
-/// Changes of RaftUsers within this time share one declaration.
-const BATCH_TIME: Duration = Duration::from_millis(500);
+/// Changes of RaftUsers within this time share one declaration. That costs in proportion to all users, so the time
+/// grows with them.
+const BATCH_TIME_PER_USER: Duration = Duration::from_millis(10);
+const BATCH_TIME_MIN: Duration = Duration::from_millis(500);
+const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
 const BATCH_MAX: usize = 100_000;
-
-/// By user name, each with the generation of the RaftUser that was judged.
-pub(crate) type Verdicts = BTreeMap<String, (Option<i64>, Verdict)>;
 
 /// Shared by the controllers of all namespaces. The default watches nothing.
 #[derive(Default)]
@@ -90,8 +90,12 @@ impl Directory {
             let (users, writer) = reflector::store();
             let ((wake_cluster, due_clusters), (wake_user, due_users)) =
                 (mpsc::unbounded(), mpsc::unbounded());
-            let batches = (due_clusters.ready_chunks(BATCH_MAX))
-                .then(|batch| tokio::time::sleep(BATCH_TIME).map(|()| stream::iter(batch)));
+            let known = users.clone();
+            let batches = due_clusters.ready_chunks(BATCH_MAX).then(move |batch| {
+                let time = BATCH_TIME_PER_USER.mul_f64(known.len() as f64);
+                tokio::time::sleep(time.clamp(BATCH_TIME_MIN, BATCH_TIME_MAX))
+                    .map(|()| stream::iter(batch))
+            });
             feeds.due_clusters.push(batches.flatten().boxed());
             feeds.due_users.push((users.clone(), due_users));
             feeds.users.push(writer);

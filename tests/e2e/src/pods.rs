@@ -206,7 +206,6 @@ pub async fn kill_operator(pod: &Pod) -> Result<()> {
     Ok(())
 }
 
-/// Signals all processes with this name in a pod.
 /// Returns the ID of the operator's process in this pod.
 pub fn operator_process(pod: &Pod) -> Result<i32> {
     let found = processes(&pod.uid().unwrap_or_default(), OPERATOR_PROCESS)?;
@@ -216,6 +215,7 @@ pub fn operator_process(pod: &Pod) -> Result<i32> {
         .as_raw_pid())
 }
 
+/// Signals all processes with this name in a pod.
 fn signal(pod: &Pod, name: &str, signal: Signal) -> Result<()> {
     let uid = pod.uid().context("a pod has a UID")?;
     let processes = processes(&uid, name)?;

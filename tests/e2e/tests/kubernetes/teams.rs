@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Secret;
 use raftery_e2e::etcd::Etcdctl;
-use raftery_e2e::kube::{Kube, RaftCluster, Sandbox, credentials_in, ip};
+use raftery_e2e::kube::{Kube, RaftCluster, Sandbox, credentials_in};
 use raftery_e2e::operator::Installation;
 use raftery_e2e::outcome::Outcome;
-use raftery_e2e::{environment, http, pods, wait};
+use raftery_e2e::{environment, pods, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -221,8 +221,18 @@ async fn wait_for_admitted(demo: &RaftCluster, count: usize) -> Result<()> {
 /// Returns the operator's API requests, its CPU time in ticks, and its memory in KiB.
 async fn operator_usage() -> Result<[u64; 3]> {
     let pod = Installation::MAIN.active_replica().await?;
-    let (_, metrics) = http::get(&format!("http://{}:8080/metrics", ip(&pod)?)).await?;
     let process = pods::operator_process(&pod)?;
+    // By default, the metrics are served on the pod's loopback interface only.
+    let mut curl = tokio::process::Command::new("nsenter");
+    curl.args([
+        "--net",
+        "--target",
+        &process.to_string(),
+        "curl",
+        "--silent",
+        "http://127.0.0.1:8081/metrics",
+    ]);
+    let metrics = String::from_utf8(curl.output().await?.stdout)?;
     let [stat, status] =
         ["stat", "status"].map(|it| std::fs::read_to_string(format!("/proc/{process}/{it}")));
     let after = |text: &str, name: &str| -> Option<u64> {

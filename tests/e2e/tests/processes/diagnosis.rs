@@ -103,6 +103,31 @@ async fn status_names_each_cause_and_its_advice_works() -> Outcome {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_resumes_during_the_status_has_no_network_fault() -> Outcome {
+    let mut cluster = Cluster::started(3).await?;
+    let (leader, _) = cluster.leader(TIMEOUT).await?;
+    let line = format!(
+        "raftery status --endpoint {}",
+        cluster.client_urls().join(",")
+    );
+    let mut status = command(&cluster, &line)?;
+    cluster.nodes[leader].freeze()?;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let thaw = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.nodes[leader].thaw()
+    };
+    let (text, thawed) = tokio::join!(process::run(&mut status), thaw);
+    thawed?;
+    let text = text?.to_lowercase();
+    assert!(
+        !text.contains("blocked") && !text.contains("partitioned"),
+        "{text}"
+    );
+    Ok(())
+}
+
 /// Returns a command line that names the first member and the certificates in options.
 fn status(cluster: &Cluster, options: &str) -> String {
     let (user, url) = (cluster.pki().user(), cluster.nodes[0].client_url());
