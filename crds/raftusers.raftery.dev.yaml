@@ -72,6 +72,7 @@ spec:
                   - message: must be a prefix such as /shop/, without a final '*'; "" stands for all keys
                     rule: self.matches(r'(^|[^*])$')
                 maxItems: 16
+                minItems: 1
                 type: array
               write:
                 description: Prefixes of the keys that the user may write and delete. This does not include reading them.
@@ -82,6 +83,7 @@ spec:
                   - message: must be a prefix such as /shop/, without a final '*'; "" stands for all keys
                     rule: self.matches(r'(^|[^*])$')
                 maxItems: 16
+                minItems: 1
                 type: array
             required:
             - clusterRef

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt, future, stream};
 use kube::ResourceExt;
-use kube::runtime::controller::{Action, Config, Controller};
+use kube::runtime::controller::{Action, Config, Controller, Error};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, info_span};
@@ -65,6 +65,7 @@ async fn run_controller(
     stop: CancellationToken,
 ) {
     endpoints.expect_reconciliations(cache.clusters.clone());
+    let teams = Arc::clone(&context.teams);
     Controller::for_stream(stream::pending(), cache.clusters.clone())
         .reconcile_on(triggers)
         .with_config(Config::default().concurrency(RECONCILIATIONS_MAX))
@@ -75,9 +76,12 @@ async fn run_controller(
             Arc::new(Reconciler::new(context, cache)),
         )
         .for_each(|result| {
-            // An error means that the RaftCluster of an object no longer exists.
-            if result.is_ok() {
-                endpoints.record_reconciliation();
+            match result {
+                Ok(_) => endpoints.record_reconciliation(),
+                Err(Error::ObjectNotFound(gone)) => {
+                    teams.wake_users_of((gone.namespace.as_deref().unwrap_or_default(), &gone.name))
+                }
+                Err(_) => {}
             }
             future::ready(())
         })

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::decision::Decision;
+use crate::spec::Spec;
 use crate::view::ClusterView;
 use crate::volumes;
 
@@ -23,16 +24,12 @@ pub(crate) fn wait(view: &ClusterView<'_>) -> Option<Decision> {
     } else {
         return None;
     };
-    let skip = spec.kubectl(&format!(
-        "annotate --overwrite raftcluster {} {SKIP_QUEUE_ANNOTATION}={}",
-        spec.name, spec.generation
-    ));
     let wait = Decision::wait(format!(
         "waiting for the maintenance window at {start:.0} to {what}"
     ));
     Some(
         wait.stalls_after(Duration::MAX)
-            .advise(format!("To begin now, run {skip}.")),
+            .advise(spec.advise_skipping_queue()),
     )
 }
 
@@ -42,6 +39,16 @@ pub(crate) fn describe_wait_to_rebalance(view: &ClusterView<'_>) -> Option<Strin
     Some(format!(
         "no member moves to a better Kubernetes node before the maintenance window at {start:.0}"
     ))
+}
+
+impl Spec {
+    /// Says how to begin a change that waits.
+    pub fn advise_skipping_queue(&self) -> String {
+        let (name, generation) = (&self.name, self.generation);
+        let skip =
+            format!("annotate --overwrite raftcluster {name} {SKIP_QUEUE_ANNOTATION}={generation}");
+        format!("To begin now, run {}.", self.kubectl(&skip))
+    }
 }
 
 impl ClusterView<'_> {

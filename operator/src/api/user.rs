@@ -59,11 +59,11 @@ pub(crate) struct RaftUserSpec {
     /// Prefixes of the keys that the user may read and watch. Each must begin with the prefix of the
     /// namespace. Without read and write, the user may read and write that whole prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
+    #[schemars(length(min = 1, max = 16), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
     pub(crate) read: Vec<String>,
     /// Prefixes of the keys that the user may write and delete. This does not include reading them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
+    #[schemars(length(min = 1, max = 16), inner(length(max = 256), regex(pattern = KEY_PREFIX)))]
     pub(crate) write: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
 //! Tells the planner about the next maintenance window, and separates the changes that must not wait for it.
 
 use k8s_openapi::jiff::Timestamp;
-use raftery_plan::Notes;
+use raftery_plan::{Notes, RolloutSlot};
 
 use crate::api::{DesiredCluster, InvalidSpec, QUOTA_BYTES_DEFAULT};
 use crate::observe::{Snapshot, template_of};
@@ -24,31 +24,52 @@ pub(super) fn defer(
     wanted: &Template,
 ) -> Template {
     let children = &snapshot.children;
-    let proven = notes
-        .proven_template
-        .as_ref()
-        .and_then(|it| children.templates.get(it));
-    let Some(proven) = proven.filter(|_| snapshot.view(desired, notes).is_outside_window()) else {
+    let pods = children.pods.values().map(|pod| template_of(pod));
+    let running = Vec::from_iter(children.statefulset_template().into_iter().chain(pods));
+    // A restore stops the writes, but it is no occasion to try the change that waits.
+    let is_closed = snapshot.view(desired, notes).is_outside_window()
+        || (desired.is_restoring() && desired.goal.next_window.is_some());
+    let base = latest_begun(notes, &running).and_then(|it| children.templates.get(it));
+    let Some(base) = base.filter(|_| is_closed) else {
         return wanted.clone();
     };
-    let (old, new) = (&proven.inputs, &wanted.inputs);
+    let (old, new) = (&base.inputs, &wanted.inputs);
     let is_requested = (&old.restart, &old.rollout_restart) != (&new.restart, &new.rollout_restart);
-    let mut running =
-        (children.pods.values().map(|pod| template_of(pod))).chain(children.statefulset_template());
-    let has_begun = running.any(|it| it == wanted.hash)
-        || notes
-            .failed_rollout
-            .as_ref()
-            .is_some_and(|it| it.template == wanted.hash);
+    let has_begun = running.contains(&&*wanted.hash) || has_failed(notes, &wanted.hash);
     let urgent = Template::new(with_urgent_changes(old.clone(), new));
-    // A rollout that is under way has a slot, with which the planner would take any template.
-    let is_partial = !is_requested && !has_begun && (urgent.inputs != *old || notes.holds_slot());
+    let handled = desired.restore.as_ref().map(|it| &it.request.key);
+    let restores = desired.is_restoring()
+        || (desired.goal.restore.as_ref()).is_some_and(|it| Some(&it.key) != handled);
+    // With a slot, or without a template to fall back to, the planner would take any template.
+    let is_unguarded = notes.holds_slot() || notes.proven_template.is_none();
+    let is_partial =
+        !is_requested && !has_begun && (urgent.inputs != *old || is_unguarded || restores);
     desired.goal.is_template_urgent = is_requested || is_partial;
     match is_partial {
-        true if urgent.inputs == *old => proven.clone(),
+        true if urgent.inputs == *old => base.clone(),
         true => urgent,
         false => wanted.clone(),
     }
+}
+
+/// Returns the template of the last rollout that has begun and not failed. It is proven only some time after its first pod.
+fn latest_begun<'a>(notes: &'a Notes, running: &[&'a str]) -> Option<&'a str> {
+    let proven = notes.proven_template.as_deref();
+    let is_newer = |it: &&str| match &notes.rollout {
+        Some(RolloutSlot::Held { from }) => {
+            it != from && Some(*it) != proven && !has_failed(notes, it)
+        }
+        Some(RolloutSlot::Wanted) | None => false,
+    };
+    let newer = running.iter().copied().find(is_newer);
+    newer.or(proven).or(running.first().copied())
+}
+
+fn has_failed(notes: &Notes, template: &str) -> bool {
+    notes
+        .failed_rollout
+        .iter()
+        .any(|it| it.template == template)
 }
 
 /// Takes over a higher quota, other certificates, and whatever tightens access.
@@ -78,6 +99,30 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
+
+    #[test]
+    fn a_rollout_that_has_begun_is_not_taken_back() {
+        for (proven, from, running, expected) in [
+            (Some("a"), None, ["a", "a"], "a"),
+            (Some("a"), Some("a"), ["a", "b"], "b"),
+            (Some("b"), Some("a"), ["b", "a"], "b"),
+            (Some("b"), Some("a"), ["a", "c"], "c"),
+            (None, None, ["a", "a"], "a"),
+        ] {
+            let notes = Notes {
+                proven_template: proven.map(str::to_owned),
+                rollout: from.map(|it: &str| RolloutSlot::Held {
+                    from: it.to_owned(),
+                }),
+                ..Notes::default()
+            };
+            assert_eq!(
+                latest_begun(&notes, &running),
+                Some(expected),
+                "{running:?}"
+            );
+        }
+    }
 
     #[test]
     fn only_urgent_changes_pass_a_closed_window() {

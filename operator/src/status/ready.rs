@@ -51,14 +51,14 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
     if inputs.plan.only_awaits_window {
         return ConditionValue::no(ROLLOUT_QUEUED, &inputs.plan.summary);
     }
-    if inputs.is_template_refused
-        && inputs.desired.goal.is_template_urgent
-        && inputs.problems.is_empty()
-    {
-        return ConditionValue::no(
-            ROLLING_OUT,
-            "only the urgent part of the change is rolled out now",
-        );
+    if let Some(waiting) = super::rollout::describe_deferred(inputs) {
+        return match voters.iter().any(|placed| is_outdated(placed.ordinal)) {
+            true => ConditionValue::no(
+                ROLLING_OUT,
+                format!("a rollout is in progress, but {waiting}"),
+            ),
+            false => ConditionValue::no(ROLLOUT_QUEUED, waiting),
+        };
     }
     if inputs.is_template_refused {
         let message = "the spec cannot be applied; the pods keep their previous settings";

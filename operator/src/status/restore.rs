@@ -47,7 +47,11 @@ pub(super) fn status(
 
 /// Returns the value of `Ready` and `Writable` while clients are locked out. Fenced pods are ready.
 pub(super) fn closed(inputs: &StatusInputs<'_>) -> Option<ConditionValue> {
-    let message = "a restore in place is locking clients out; see status.restore";
+    let waiting = super::rollout::describe_deferred(inputs).map(|it| format!(". Meanwhile, {it}"));
+    let message = format!(
+        "a restore in place is locking clients out; see status.restore{}",
+        waiting.unwrap_or_default()
+    );
     let seen = &inputs.snapshot.observed;
     let mut open = (seen.ordinals.iter()).filter(|(at, _)| !seen.restore.fenced_pods.contains(at));
     // A pod keeps its fence for as long as its successor would be refused. The others serve.

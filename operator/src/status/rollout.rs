@@ -28,3 +28,15 @@ pub(super) fn advise(inputs: &StatusInputs<'_>, advice: String) -> String {
     ));
     format!("{advice} To roll out this change at once, run {skip}.")
 }
+
+/// Describes the part of the spec that the planner does not get before the next maintenance window.
+pub(super) fn describe_deferred(inputs: &StatusInputs<'_>) -> Option<String> {
+    let goal = &inputs.desired.goal;
+    let is_deferred =
+        inputs.is_template_refused && goal.is_template_urgent && inputs.problems.is_empty();
+    let start = goal.next_window.filter(|_| is_deferred)?;
+    let advice = goal.advise_skipping_queue();
+    Some(format!(
+        "a change of the spec is waiting for the maintenance window at {start:.0}. {advice}"
+    ))
+}

@@ -153,6 +153,13 @@ impl Directory {
         users.filter(|it| it.cluster() == cluster).collect()
     }
 
+    /// Lets the RaftUsers of a deleted cluster report that.
+    pub(crate) fn wake_users_of(&self, cluster: (&str, &str)) {
+        for user in self.users_of(cluster) {
+            self.wake_user(&user);
+        }
+    }
+
     /// Returns whether all RaftUsers of a namespace are known. One that the operator does not watch has none.
     pub(crate) fn is_listed(&self, namespace: &str) -> bool {
         (self.scope(namespace))

@@ -74,6 +74,8 @@ async fn a_team_gets_its_prefix_and_nothing_else() -> Outcome {
     ] {
         wait_for(kube, name, reason).await?;
     }
+    let empty = apply(kube, "empty", "e2e-teams", json!({ "read": [] })).await;
+    assert!(format!("{:#}", empty.unwrap_err()).contains("at least 1 items"));
     let secrets = kube.kubectl(&["get", "secrets", "--output=name"]).await?;
     assert_eq!(
         Vec::from_iter(secrets.lines()),
@@ -101,6 +103,8 @@ async fn a_team_gets_its_prefix_and_nothing_else() -> Outcome {
             .trim(),
         "b"
     );
+    (demo.kube.kubectl(&["delete", "raftcluster", "demo"])).await?;
+    wait_for(kube, "app", "ClusterNotFound").await?;
     Ok(())
 }
 
