@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
 use raftery_status::names::annotations::RESTORE;
 use raftery_status::names::conditions::{BACKUP_CURRENT, READY, STALLED, WRITABLE};
-use raftery_status::names::reasons::{POD_FAILING, WRONG_SIZE};
+use raftery_status::names::reasons::{POD_FAILING, ROLLOUT_QUEUED, WRONG_SIZE};
 use raftery_status::{RestorePhase, RestoreStatus};
 use tokio::time::{Instant, sleep};
 
@@ -210,7 +210,10 @@ impl Session<'_> {
         self.note("Waiting until all members are ready and a new base backup is stored.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
             let holds = |name| cluster.condition(name, "True").is_some();
-            let serves = holds(READY) || (holds(WRITABLE) && lacks_member(cluster));
+            // A change may wait for its maintenance window for days.
+            let is_queued =
+                (cluster.condition(READY, "False")).is_some_and(|it| it.reason == ROLLOUT_QUEUED);
+            let serves = holds(READY) || (holds(WRITABLE) && (is_queued || lacks_member(cluster)));
             Ok(serves && holds(BACKUP_CURRENT))
         });
         match settled.await? {

@@ -1,6 +1,7 @@
 //! Tells the planner about the next maintenance window, and separates the changes that must not wait for it.
 
 use k8s_openapi::jiff::Timestamp;
+use raftery_plan::restore::Phase;
 use raftery_plan::{Notes, RolloutSlot};
 
 use crate::api::{DesiredCluster, InvalidSpec, QUOTA_BYTES_DEFAULT};
@@ -37,7 +38,10 @@ pub(super) fn defer(
     let is_requested = (&old.restart, &old.rollout_restart) != (&new.restart, &new.rollout_restart);
     let has_begun = running.contains(&&*wanted.hash) || has_failed(notes, &wanted.hash);
     let urgent = Template::new(with_urgent_changes(old.clone(), new));
-    let handled = desired.restore.as_ref().map(|it| &it.request.key);
+    // A dry run may still be confirmed.
+    let handled = (desired.restore.iter())
+        .find(|it| it.phase != Phase::Proven)
+        .map(|it| &it.request.key);
     let restores = desired.is_restoring()
         || (desired.goal.restore.as_ref()).is_some_and(|it| Some(&it.key) != handled);
     // With a slot, or without a template to fall back to, the planner would take any template.
