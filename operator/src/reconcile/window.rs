@@ -113,13 +113,11 @@ mod tests {
             (Some("b"), Some("a"), ["a", "c"], "c"),
             (None, None, ["a", "a"], "a"),
         ] {
-            let notes = Notes {
-                proven_template: proven.map(str::to_owned),
-                rollout: from.map(|it: &str| RolloutSlot::Held {
-                    from: it.to_owned(),
-                }),
-                ..Notes::default()
-            };
+            let mut notes = Notes::default();
+            notes.proven_template = proven.map(str::to_owned);
+            notes.rollout = from.map(|it: &str| RolloutSlot::Held {
+                from: it.to_owned(),
+            });
             assert_eq!(
                 latest_begun(&notes, &running),
                 Some(expected),
