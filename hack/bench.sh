@@ -25,11 +25,13 @@ cd "$ROOT"
 start_log bench
 trap stop_step EXIT
 
-# Builds the pinned etcd as a program of its own, like etcd's releases. Inside the program that also
-# contains CoreDNS and etcdctl, it would need more memory.
+# Builds the pinned etcd, etcdctl and etcdutl as programs of their own, like etcd's releases. Combined in one program, they
+# would need more memory, and more time to start.
 etcd_alone() {
   cd hack/tools
-  CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/etcd-alone" go.etcd.io/etcd/server/v3
+  for name in server etcdctl etcdutl; do
+    CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w" -o "$RAFTERY_TOOLS/${name/server/etcd}-alone" "go.etcd.io/etcd/$name/v3"
+  done
 }
 
 # The daily build doesn't optimise the writer of the fault cases and the command line.

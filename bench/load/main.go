@@ -26,6 +26,7 @@ const connectTimeout = 5 * time.Second
 
 type settings struct {
 	endpoints, workload, pids, snapshotFile      string
+	ctl, utl                                     string
 	callers, connections, keys, valueBytes, rate int
 	greedyPuts                                   int
 	warmUp, measured                             time.Duration
@@ -46,6 +47,7 @@ var workloads = map[string]workload{
 	"paced-get":        paced(get),
 	"paced-keep-alive": keepAlives(paced, 30),
 	"quiet":            quiet,
+	"breadth":          breadth,
 
 	// The training of the profile-guided build also runs these.
 	"serializable-get": closedLoop(serializableGet),
@@ -75,7 +77,9 @@ func main() {
 	flag.IntVar(&s.valueBytes, "value-bytes", 256, "size of each value")
 	flag.IntVar(&s.rate, "rate", 1000, "requests a second in quiet and paced-*")
 	flag.IntVar(&s.greedyPuts, "greedy-puts", 0, "puts of -value-bytes that one more client keeps under way in quiet")
-	flag.StringVar(&s.snapshotFile, "snapshot-file", "", "the `file` that the workload snapshot writes")
+	flag.StringVar(&s.snapshotFile, "snapshot-file", "", "the `file` that the workloads snapshot and breadth write")
+	flag.StringVar(&s.ctl, "ctl", "etcdctl", "the `program` with etcdctl's commands in breadth")
+	flag.StringVar(&s.utl, "utl", "etcdutl", "the `program` with etcdutl's commands in breadth")
 	flag.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "time before the measurement")
 	flag.DurationVar(&s.measured, "measured", 8*time.Second, "duration of the measurement")
 	flag.StringVar(&s.tls.CertFile, "cert-file", "", "the client's certificate")

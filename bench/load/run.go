@@ -41,6 +41,8 @@ type run struct {
 	operations  atomic.Int64
 	// Only the workload `quiet` sets this.
 	quiet *quietLoad
+	// Only the workload `breadth` sets this.
+	rows []row
 
 	mutex      sync.Mutex
 	latencies  []time.Duration
@@ -62,6 +64,7 @@ type outcome struct {
 	FirstError       string  `json:"first_error"`
 
 	Quiet *quietOutcome `json:"quiet,omitempty"`
+	Rows  []row         `json:"rows,omitempty"`
 }
 
 func newRun(s settings, clients []*clientv3.Client) *run {
@@ -150,6 +153,7 @@ func (r *run) measure() (outcome, error) {
 		Errors:           r.errors,
 		FirstError:       r.firstError,
 		Quiet:            r.quiet.figures(),
+		Rows:             r.rows,
 	}, errors.Join(err1, err2, err3, err4)
 }
 

@@ -18,6 +18,8 @@ pub(crate) enum Case {
     Tls,
     /// 400 puts, gets or keep-alives a second, and single requests
     Paced,
+    /// Each RPC, the JSON API and the command line, on small and large data
+    Breadth,
     /// Names the figures of the command `nodes` in the pages. It has no trials
     #[value(hide = true)]
     Nodes,
@@ -166,6 +168,8 @@ impl Case {
             Self::Paced => "The client sends 400 requests a second to all members, at random intervals. Values have 1,500 bytes.\n\
                 A single request follows a pause of 20 ms. The limit is a program that makes only the unavoidable system calls:\n\
                 its leader receives a request, sends it to the followers and responds, and each member syncs each write once.".into(),
+            Self::Breadth => "Each row is the time divided by the number of calls, with one caller or several, at the leader or at a follower.\n\
+                Small data are 1,000 keys of 256 bytes, and large data 10,000 keys of 4 KiB. All processes share all cores.".into(),
             Self::Nodes => "Five API servers send the recorded requests of kube-apiserver, with mutual TLS and a running backup.".into(),
             Self::Zones => "Proxies add a round trip of 6 ms between the members. The client sends 300 requests a second to one member at a time.\n\
                 The limit is one round trip, plus one sync for a put.".into(),

@@ -1,6 +1,7 @@
 //! Runs the trials of [`crate::case`]. Each trial has a new cluster, and runs alone.
 
 mod bare;
+mod breadth;
 mod idle;
 mod requests;
 mod restarts;
@@ -54,6 +55,7 @@ impl Rig {
             Case::Saturated => trial.saturated().await?,
             Case::Tls => trial.tls().await?,
             Case::Paced => trial.paced().await?,
+            Case::Breadth => trial.breadth().await?,
             Case::Nodes => bail!("this case has no trials; run `hack/bench.sh nodes`"),
             Case::Zones => trial.each_zone().await?,
             Case::Snapshot => trial.restore_snapshot(source.path()).await?,

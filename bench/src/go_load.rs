@@ -20,6 +20,15 @@ pub(crate) struct Outcome {
     elections: u64,
     errors: u64,
     first_error: String,
+    #[serde(default)]
+    pub(crate) rows: Vec<Row>,
+}
+
+/// The time of one call in the workload `breadth`.
+#[derive(Deserialize)]
+pub(crate) struct Row {
+    pub(crate) name: String,
+    pub(crate) micros: f64,
 }
 
 /// Runs the program, and returns what it has printed.

@@ -111,6 +111,6 @@ func (c *compactor) compact() error {
 	if err != nil && !(isRepeated && errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted)) {
 		return fmt.Errorf("cannot compact to revision %d: %w", target, err)
 	}
-	c.tally.update(func() { c.tally.compactions++ })
+	c.tally.update(func() { c.tally.compactions, c.tally.aftermathEnd = c.tally.compactions+1, c.now()+aftermath })
 	return nil
 }

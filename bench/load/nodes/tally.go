@@ -9,12 +9,17 @@ import (
 // recentWrites is the number of revisions whose times of acknowledgement are kept. It covers more than a minute.
 const recentWrites = 1 << 20
 
+// aftermath is the time after a compaction whose writes are also counted apart.
+const aftermath = 30 * time.Second
+
 // A tally collects the measurements. All times count from the end of the warm-up.
 type tally struct {
 	limits limits
 
 	mutex                          sync.Mutex
 	writes, lags, lateness         histogram
+	afterCompaction, atOtherTimes  histogram
+	aftermathEnd                   time.Duration
 	intervalWrites, intervalLags   histogram
 	acknowledged                   [recentWrites]acknowledgement
 	lastResponse                   [apiServers]time.Duration
@@ -44,6 +49,11 @@ func (t *tally) noteWrite(server int, revision int64, due, now time.Duration) {
 	if due >= 0 {
 		t.writes.add(now - due)
 		t.intervalWrites.add(now - due)
+		if due < t.aftermathEnd {
+			t.afterCompaction.add(now - due)
+		} else {
+			t.atOtherTimes.add(now - due)
+		}
 		t.longestPause = max(t.longestPause, now-max(due, t.lastResponse[server]))
 		if now-due >= t.limits.writeP99 {
 			t.slowWrites++
@@ -116,6 +126,8 @@ type outcome struct {
 	WriteP50         float64 `json:"write_p50_ms"`
 	WriteP99         float64 `json:"write_p99_ms"`
 	WriteMax         float64 `json:"write_max_ms"`
+	CompactionP99    float64 `json:"write_p99_after_compaction_ms"`
+	OtherP99         float64 `json:"write_p99_at_other_times_ms"`
 	Events           int64   `json:"events"`
 	WatchLagP99      float64 `json:"watch_lag_p99_ms"`
 	WatchLagMax      float64 `json:"watch_lag_max_ms"`
@@ -137,6 +149,7 @@ func (t *tally) outcome(ran time.Duration, gaveUp bool) outcome {
 	return outcome{
 		Seconds: ran.Seconds(), GaveUp: gaveUp, Writes: t.writes.count, Events: t.lags.count,
 		WriteP50: millis(t.writes.quantile(0.5)), WriteP99: millis(t.writes.quantile(0.99)), WriteMax: millis(t.writes.max),
+		CompactionP99: millis(t.afterCompaction.quantile(0.99)), OtherP99: millis(t.atOtherTimes.quantile(0.99)),
 		WatchLagP99: millis(t.lags.quantile(0.99)), WatchLagMax: millis(t.lags.max),
 		LongestPause: millis(t.longestPause), List: millis(t.list), LatenessP99: millis(t.lateness.quantile(0.99)),
 		Compactions: t.compactions, Retries: t.retries, FailedRequests: t.failed, CancelledWatches: t.cancelled,

@@ -30,6 +30,11 @@ pub(crate) struct Load {
     pub(crate) write_p50_ms: f64,
     pub(crate) write_p99_ms: f64,
     pub(crate) write_max_ms: f64,
+    /// The writes that were due within 30 s after a compaction.
+    #[serde(default)]
+    pub(crate) write_p99_after_compaction_ms: f64,
+    #[serde(default)]
+    pub(crate) write_p99_at_other_times_ms: f64,
     pub(crate) events: u64,
     /// From the response to a write until its event.
     pub(crate) watch_lag_p99_ms: f64,

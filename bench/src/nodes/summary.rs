@@ -75,6 +75,13 @@ pub(super) fn describe(result: &NodesResult) -> String {
             digits(bytes / 1e6)
         ));
     }
+    if load.compactions > 0 {
+        lines.push(format!(
+            "compaction p99 of writes {} ms in the next 30 s, and {} ms at other times",
+            digits(load.write_p99_after_compaction_ms),
+            digits(load.write_p99_at_other_times_ms)
+        ));
+    }
     if load.list_ms > 0.0 {
         lines.push(format!(
             "list       {} s for all Pods",
