@@ -13,7 +13,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The log counts as in use for so long after an append.
 const IN_USE_TIME: Duration = Duration::from_millis(100);
 
-/// The pace of one hash, snapshot or rewrite.
+/// The pace of one hash or snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskShare {
     /// The end of the log, and when it was first seen.

@@ -264,6 +264,7 @@ pub fn start(
         Arc::clone(&state),
         config.data_dir.clone(),
         wal_dir(config),
+        crate::tasks::space::Reclaimer::new(me.id, config.segment_bytes),
         EventSender::new(&driver_handle.inputs),
         Arc::clone(&shared),
         metrics,

@@ -4,4 +4,6 @@ pub(crate) mod apply;
 pub(crate) mod driver;
 pub(crate) mod export;
 pub(crate) mod maintenance;
+mod pace;
 mod scans;
+pub(crate) mod space;

@@ -183,6 +183,17 @@ pub enum ClockUse {
 }
 
 impl Command {
+    /// Returns true if a cluster appends such commands although nobody changes its data.
+    pub(crate) fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::Ledger(_)
+                | Self::LedgerExported { .. }
+                | Self::AdvanceLeaseClock { .. }
+                | Self::RenewLeases { .. }
+        )
+    }
+
     /// Returns the right that the command's login must have when it is applied; `None` for commands that
     /// members propose for themselves, or for several clients at once.
     #[must_use]

@@ -8,6 +8,8 @@ use crate::state::{State, StateError};
 
 /// The keys that one step counts for new quotas.
 const COUNT_VISITS_MAX: usize = 4_096;
+/// An idle cluster appends so many entries in about two minutes.
+const UNSYNCED_ROUTINE_MAX: u64 = 128;
 
 /// The next step to free disk space.
 pub enum SpaceWork<F: Fs> {
@@ -38,6 +40,22 @@ impl<F: Fs> State<F> {
         }
         let is_durable = self.store.durable() == self.store.applied();
         Ok((!is_durable).then(|| self.store.sync_point()))
+    }
+
+    /// Returns true if only a few entries of an idle cluster are not durable in the store. The Raft log has them.
+    #[must_use]
+    pub fn sync_may_wait(&self) -> bool {
+        let (first, last) = (self.store.durable().index + 1, self.store.applied().index);
+        self.routine.contains(&first)
+            && self.routine.contains(&last)
+            && last - first < UNSYNCED_ROUTINE_MAX
+    }
+
+    pub(crate) fn note_routine(&mut self, index: u64) {
+        if self.routine.end != index {
+            self.routine.start = index;
+        }
+        self.routine.end = index + 1;
     }
 
     /// Makes [`State::next_space_work`] move the state into new allocations, which closes the gaps between them.

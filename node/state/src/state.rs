@@ -3,6 +3,7 @@
 mod adoption;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
@@ -76,6 +77,8 @@ pub struct State<F: Fs> {
     cluster_version_max: ClusterVersion,
     /// The sealed stage, if it is in memory.
     stage: Option<Stage<F>>,
+    /// The indexes of the latest entries in a row that an idle cluster also appends.
+    pub(crate) routine: Range<u64>,
 }
 
 /// Options for applying a log entry. They don't affect the resulting state.
@@ -118,6 +121,7 @@ impl<F: Fs + Clone> State<F> {
                 cluster: recover_cluster_state(&opened, cluster_version_max)?,
                 cluster_version_max,
                 stage: None,
+                routine: 0..0,
             };
             state.drop_old_ledger_blocks();
             state.set_store_leases();
@@ -131,6 +135,7 @@ impl<F: Fs + Clone> State<F> {
             cluster,
             cluster_version_max,
             stage: None,
+            routine: 0..0,
         })
     }
 
@@ -259,6 +264,9 @@ impl<F: Fs + Clone> State<F> {
             state.store.record_applied(at, meta.as_deref(), blob)?;
         } else {
             Store::revoke_leases(StoreLock(state), at, &revoked, meta.as_deref())?;
+        }
+        if matches!(&change, Change::Command(command) if command.is_routine()) {
+            state.note_routine(at.index);
         }
         let outcome = state.cluster.apply(entry.id, change)?;
         if let Outcome::Granted(Ok(lease)) = outcome {

@@ -494,3 +494,28 @@ fn oversized_and_deeply_nested_peer_commands_are_refused() {
         "{error}"
     );
 }
+
+#[test]
+fn only_a_few_entries_of_an_idle_cluster_may_wait_for_a_sync() {
+    let mut stored = StoredState::new();
+    let sync = |state: &mut State<RealFs>| {
+        let synced = state.next_sync().unwrap().unwrap().run().unwrap();
+        state.store.on_synced(synced);
+    };
+    stored.judge(0..128);
+    assert!(stored.state.sync_may_wait());
+    stored.judge(128..129);
+    assert!(!stored.state.sync_may_wait());
+    sync(&mut stored.state);
+    stored.judge(129..130);
+    assert!(stored.state.sync_may_wait());
+
+    let grant = entry(131, &Command::GrantLease { lease: 1, ttl_s: 5 });
+    stored.state.apply(&grant, FULL_OPTIONS).unwrap();
+    assert!(!stored.state.sync_may_wait());
+    stored.judge(131..132);
+    assert!(!stored.state.sync_may_wait());
+    sync(&mut stored.state);
+    stored.judge(132..133);
+    assert!(stored.state.sync_may_wait());
+}

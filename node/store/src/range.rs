@@ -274,9 +274,7 @@ impl RangeRead {
         self.found += 1;
         self.pairs_bytes += answered_bytes(&self.op, key, seen);
         wanted.push((key, seen));
-        // Values that are read together share memory, so a few that a limit leaves would keep all of it.
         let may_wait = with_value
-            && self.op.limit_or_max() == usize::MAX
             && seen.value_bytes_read(true) <= SORTED_VALUE_BYTES_MAX
             && wanted.len() < SORTED_READS_MAX;
         if !may_wait {

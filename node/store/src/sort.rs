@@ -115,12 +115,22 @@ impl Sorter {
     /// Sorts the found pairs and drops those that the limit excludes. Pairs with equal fields remain
     /// in key order.
     fn sort_found(&mut self, op: &RangeOp) -> bool {
-        self.found.sort_by(|(_, a), (_, b)| compare(op, a, b));
-        let is_cut = self.found.len() > op.limit_or_max();
+        let limit = op.limit_or_max();
+        let order = |(_, a): &(Key, KeyValue), (_, b): &(Key, KeyValue)| {
+            compare(op, a, b).then_with(|| a.key.cmp(&b.key))
+        };
+        let is_cut = self.found.len() > limit;
         if is_cut {
-            self.found.truncate(op.limit_or_max());
+            self.found.select_nth_unstable_by(limit, order);
+            self.found.truncate(limit);
+            // Pairs that were read together share memory, and the few that are left would keep all of it.
+            for (_, kv) in &mut self.found {
+                kv.key = Bytes::copy_from_slice(&kv.key);
+                kv.value = Bytes::copy_from_slice(&kv.value);
+            }
             self.found_bytes = self.found.iter().map(|(_, kv)| kv_bytes(kv)).sum();
         }
+        self.found.sort_by(order);
         is_cut
     }
 

@@ -118,6 +118,12 @@ impl PublishedMemory {
         }
     }
 
+    /// Returns true if less than a quarter of this member's limit is free.
+    pub(crate) fn is_short(&self) -> bool {
+        let is_used = |limit: u64| self.details.lock().used_bytes > Some(limit / 4 * 3);
+        container_limit_bytes().is_some_and(is_used) || self.awaits_sweep()
+    }
+
     /// Returns true if more entries may not fit into this member's limit until a compaction is swept, and its gaps
     /// are closed.
     pub(crate) fn awaits_sweep(&self) -> bool {
