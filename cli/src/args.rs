@@ -122,7 +122,7 @@ impl Cli {
         program: &str,
         words: Vec<OsString>,
     ) -> Result<(Self, Vec<String>), clap::Error> {
-        let command = Self::command_as(program);
+        let command = Self::command_for(program, words.get(1).and_then(|it| it.to_str()));
         let words = habits::normalize(&command, words);
         let matches = command.try_get_matches_from(words);
         let matches = matches.map_err(|error| guesses::with_hint(error, program))?;
@@ -142,13 +142,26 @@ impl Cli {
     }
 
     fn command_as(program: &str) -> clap::Command {
+        Self::command_for(program, None)
+    }
+
+    /// If the first word names a command, only that one gets its shared flags and its layout. For all commands, that
+    /// would take longer than a request.
+    fn command_for(program: &str, first_word: Option<&str>) -> clap::Command {
         let root = Self::command();
         let moved = MOVED_TO_MEMBER.map(|name| root.find_subcommand(name).cloned());
         let show = |it: clap::Command| it.hide(false).alias(None).display_order(100);
         let root = root.mut_subcommand("member", |it| {
             it.subcommands(moved.into_iter().flatten().map(show))
         });
-        help::arrange(shared::add_flags(root), program)
+        let chosen =
+            first_word.filter(|word| root.get_subcommands().any(|it| it.get_name() == *word));
+        let root =
+            root.mut_subcommands(|it| match chosen.is_none_or(|name| name == it.get_name()) {
+                true => help::arrange_each(shared::add_flags(it), program),
+                false => it,
+            });
+        help::arrange(root, program)
     }
 }
 

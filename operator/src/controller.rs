@@ -79,7 +79,8 @@ async fn run_controller(
             match result {
                 Ok(_) => endpoints.record_reconciliation(),
                 Err(Error::ObjectNotFound(gone)) => {
-                    teams.wake_users_of((gone.namespace.as_deref().unwrap_or_default(), &gone.name));
+                    teams
+                        .wake_users_of((gone.namespace.as_deref().unwrap_or_default(), &gone.name));
                 }
                 Err(_) => {}
             }

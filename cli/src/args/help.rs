@@ -25,7 +25,7 @@ const RARE_CONNECTION_FLAGS: &str = "context kubeconfig cacert cert key password
                                      insecure-skip-tls-verify insecure-transport";
 const COLUMNS: usize = 80;
 
-/// Usage and examples begin with `program`.
+/// Lays out the help of the root. Usage and examples begin with `program`.
 pub(super) fn arrange(root: Command, program: &str) -> Command {
     let styles = root.get_styles();
     let (header, literal) = (styles.get_header(), styles.get_literal());
@@ -38,17 +38,21 @@ pub(super) fn arrange(root: Command, program: &str) -> Command {
         }
     }
     template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    arrange_each(root, program)
+    name_examples(root, program)
         .help_template(template)
         .bin_name(program)
 }
 
-fn arrange_each(mut command: Command, program: &str) -> Command {
+fn name_examples(mut command: Command, program: &str) -> Command {
     if let Some(help) = command.get_after_help().map(ToString::to_string) {
         let help = help.replace("$(raftery ", &format!("$({program} "));
         command = command.after_help(help.replace("\n  raftery ", &format!("\n  {program} ")));
     }
     command
+}
+
+pub(super) fn arrange_each(command: Command, program: &str) -> Command {
+    name_examples(command, program)
         .mut_args(place_flag)
         .mut_subcommands(|it| arrange_each(it, program))
 }
