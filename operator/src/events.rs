@@ -13,6 +13,7 @@ use raftery_status::names::conditions::{
 };
 use raftery_status::names::reasons::{
     BACKUP_NOT_CURRENT, NO_BACKUP, NO_BACKUP_YET, ROLLOUT_QUEUED, SHARED_NODE, SHARED_ZONE,
+    WAITING_FOR_WINDOW,
 };
 use serde_json::json;
 use tracing::warn;
@@ -131,7 +132,8 @@ pub(crate) fn of_status(previous: &RaftClusterStatus, next: &RaftClusterStatus) 
         );
         events.push(normal("DefaultsTaken", &note));
     }
-    let queued = newly(READY, "False").filter(|it| it.reason == ROLLOUT_QUEUED);
+    let queued = newly(READY, "False")
+        .filter(|it| matches!(&*it.reason, ROLLOUT_QUEUED | WAITING_FOR_WINDOW));
     events.extend(queued.map(|it| normal(&it.reason, &it.message)));
     if let Some(audition) = next.notes().audition
         && previous.notes().audition.as_ref() != Some(&audition)

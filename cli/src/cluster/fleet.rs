@@ -30,8 +30,9 @@ use crate::signals;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL_PER_CLUSTER: Duration = Duration::from_millis(10);
 
-const RESULTS: [(&str, &[State]); 5] = [
+const RESULTS: [(&str, &[State]); 6] = [
     ("done", &[State::Done]),
+    ("scheduled", &[State::Scheduled]),
     ("failed", &[State::Failed]),
     ("under way", &[State::UnderWay]),
     ("left", &[State::Due, State::Busy]),

@@ -13,7 +13,7 @@ use raftery_status::names::conditions::{
 };
 use raftery_status::names::reasons::{
     EXPORTED, NEEDS_ATTENTION, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, ROTATING_CA,
-    SOME_VOTERS_UNRESPONSIVE,
+    SOME_VOTERS_UNRESPONSIVE, WAITING_FOR_WINDOW,
 };
 use raftery_status::{
     AlarmStatus, AuthStatus, BackupStatus, ClientAccess, ClusterVersionStatus, Handled,
@@ -193,6 +193,19 @@ impl RaftCluster {
     pub(super) fn is_settled(&self) -> bool {
         let is = |kind| self.condition(kind, "True").is_some();
         self.is_observed() && is(READY) && !is(RECONCILING) && !is(STALLED)
+    }
+
+    /// Returns whether a change waits for a maintenance window, which may take days.
+    pub(super) fn awaits_window(&self) -> bool {
+        let waits = self
+            .condition(READY, "False")
+            .is_some_and(|it| it.reason == WAITING_FOR_WINDOW);
+        waits && self.is_observed() && self.condition(STALLED, "True").is_none()
+    }
+
+    /// Returns whether the operator has nothing to do before the next maintenance window.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.is_settled() || self.awaits_window()
     }
 
     /// Returns the URL to which the cluster is backed up.
@@ -382,7 +395,10 @@ impl Condition {
     }
 
     pub(super) fn is_rollout(&self) -> bool {
-        matches!(&*self.reason, ROLLING_OUT | ROLLOUT_QUEUED)
+        matches!(
+            &*self.reason,
+            ROLLING_OUT | ROLLOUT_QUEUED | WAITING_FOR_WINDOW
+        )
     }
 
     /// Returns true if the condition is as in a healthy cluster at rest.

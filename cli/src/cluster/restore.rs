@@ -210,9 +210,10 @@ impl Session<'_> {
         self.note("Waiting until all members are ready and a new base backup is stored.");
         let settled = self.poll(SETTLE_TIMEOUT, async |cluster| {
             let holds = |name| cluster.condition(name, "True").is_some();
-            // A change may wait for its maintenance window for days.
-            let is_queued =
-                (cluster.condition(READY, "False")).is_some_and(|it| it.reason == ROLLOUT_QUEUED);
+            // Another change may wait for days.
+            let is_queued = cluster.awaits_window()
+                || (cluster.condition(READY, "False"))
+                    .is_some_and(|it| it.reason == ROLLOUT_QUEUED);
             let serves = holds(READY) || (holds(WRITABLE) && (is_queued || lacks_member(cluster)));
             Ok(serves && holds(BACKUP_CURRENT))
         });

@@ -3,7 +3,7 @@
 //! MongoDB and the backup matter only if a change of theirs could not be applied.
 
 use raftery_status::names::reasons::{
-    POD_NOT_READY, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, WRONG_SIZE,
+    POD_NOT_READY, ROLLING_OUT, ROLLOUT_FAILED, ROLLOUT_QUEUED, WAITING_FOR_WINDOW, WRONG_SIZE,
 };
 
 use super::conditions::ConditionValue;
@@ -49,7 +49,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
             .is_some_and(|pod| pod.template != inputs.desired.goal.template)
     };
     if inputs.plan.only_awaits_window {
-        return ConditionValue::no(ROLLOUT_QUEUED, &inputs.plan.summary);
+        return ConditionValue::no(WAITING_FOR_WINDOW, &inputs.plan.summary);
     }
     if let Some(waiting) = super::rollout::describe_deferred(inputs) {
         return match voters.iter().any(|placed| is_outdated(placed.ordinal)) {
@@ -57,7 +57,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>) -> ConditionValue {
                 ROLLING_OUT,
                 format!("a rollout is in progress, but {waiting}"),
             ),
-            false => ConditionValue::no(ROLLOUT_QUEUED, waiting),
+            false => ConditionValue::no(WAITING_FOR_WINDOW, waiting),
         };
     }
     if inputs.is_template_refused {

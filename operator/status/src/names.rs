@@ -46,6 +46,7 @@ pub mod reasons {
     pub const SHARED_ZONE: &str = "SharedZone";
     pub const SOME_VOTERS_UNRESPONSIVE: &str = "SomeVotersUnresponsive";
     pub const TOO_FEW_MEMBERS: &str = "TooFewMembers";
+    pub const WAITING_FOR_WINDOW: &str = "WaitingForWindow";
     pub const WRONG_SIZE: &str = "WrongSize";
 }
 

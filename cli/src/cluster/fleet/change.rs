@@ -143,7 +143,7 @@ impl Change<'_> {
     /// Returns whether the change waits for a fixed time, which may be days.
     pub(super) fn awaits_clients(self, cluster: &RaftCluster) -> bool {
         matches!(self, Self::RotateCa { .. })
-            && cluster.is_settled()
+            && cluster.is_at_rest()
             && cluster.find_condition(Condition::is_ca_overlap).is_some()
     }
 

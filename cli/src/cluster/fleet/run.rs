@@ -44,6 +44,8 @@ pub(super) enum State {
     /// It is in the middle of another change, and takes a place meanwhile.
     Busy,
     UnderWay,
+    /// It has the new version in its spec, and rolls it out in its maintenance window.
+    Scheduled,
     Done,
     Failed,
     /// Its owner has paused, stopped or removed it.
@@ -150,7 +152,7 @@ impl Entry {
     ) -> (State, String) {
         let is_requested = change.is_requested(cluster, evidence.local_now);
         let is_applied = is_requested && change.is_applied(cluster, evidence.local_now);
-        if is_applied && cluster.is_settled() {
+        if is_applied && cluster.is_at_rest() {
             let rotation = cluster.find_condition(Condition::is_ca_rotation);
             let detail = rotation.map(|it| it.message.clone());
             return (State::Done, detail.unwrap_or_default());
@@ -192,6 +194,9 @@ impl Entry {
             Some(it) if is_requested && cluster.has_failed_rollout() && change.removes_image() => {
                 (State::Failed, it.to_string())
             }
+            None if is_ours && cluster.awaits_window() && matches!(change, Change::Upgrade(_)) => {
+                (State::Scheduled, activity(cluster))
+            }
             None if is_ours => (State::UnderWay, activity(cluster)),
             _ => match change.objection(cluster).filter(|_| !is_requested) {
                 Some(objection) => (State::Unfit, objection),
@@ -204,7 +209,12 @@ impl Entry {
         let overdue = match self.state {
             State::UnderWay => State::Failed,
             State::Busy => State::Unfit,
-            State::Due | State::Done | State::Failed | State::Excused | State::Unfit => {
+            State::Due
+            | State::Scheduled
+            | State::Done
+            | State::Failed
+            | State::Excused
+            | State::Unfit => {
                 return self.seen.clear();
             }
         };
@@ -222,7 +232,7 @@ fn before_request(change: Change<'_>, cluster: &RaftCluster) -> (State, String) 
     if cluster.is_restoring() {
         return (State::Unfit, "it is being restored".to_owned());
     }
-    if cluster.is_settled() || change.corrects(cluster) {
+    if cluster.is_at_rest() || change.corrects(cluster) {
         return (State::Due, change.describe(cluster));
     }
     let unready = cluster

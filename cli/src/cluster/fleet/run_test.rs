@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::change::{Change, Stamp};
 use super::run::Run;
-use super::run::State::{self, Busy, Done, Due, Excused, Failed, UnderWay, Unfit};
+use super::run::State::{self, Busy, Done, Due, Excused, Failed, Scheduled, UnderWay, Unfit};
 use crate::args::{Cli, Command, UpgradeArgs};
 use crate::cluster::cluster_test::agreeing;
 use crate::cluster::resource::RaftCluster;
@@ -148,6 +148,18 @@ fn a_queued_cluster_waits_while_another_one_advances() {
         let looks = looks.each_ref().map(|it| &it[..]);
         assert_eq!(after(Change::Upgrade(&args), &looks).0, [expected; 2]);
     }
+}
+
+#[test]
+fn a_cluster_that_awaits_its_window_neither_fails_nor_delays_the_others() {
+    let args = upgrade("--to 0.10.0 --max-concurrent 1");
+    let waiting = "Ready=False/WaitingForWindow";
+    let scheduled = format!("spec/version=0.10.0 {waiting}");
+    let look: &[&str] = &[&scheduled, waiting, ""];
+    let outcome = after(Change::Upgrade(&args), &[look; 4]);
+    assert_eq!(outcome, (vec![Scheduled, Due, Due], "1".to_owned()));
+    let unseen = format!("{scheduled} metadata/generation=2");
+    assert_eq!(after(Change::Upgrade(&args), &[&[&unseen]]).0, [UnderWay]);
 }
 
 #[test]

@@ -75,7 +75,7 @@ async fn work(demo: &RaftCluster, counts: &[AtomicUsize; 2]) -> Result<()> {
     demo.patch(&json!({ "options": { "heartbeatInterval": "150ms" } }))
         .await?;
     demo.wait_until("the change waits", READY_LIMIT, |status| {
-        status.reports("Ready", "RolloutQueued", &["maintenance window at"])
+        status.reports("Ready", "WaitingForWindow", &["maintenance window at"])
     })
     .await?;
     ensure!(pod_uids(demo).await? == old);
