@@ -100,6 +100,20 @@ impl RangeRead {
         self.finish_step(cold)
     }
 
+    /// Returns true if the pairs take more than a step of `visits_max`. This reads no value.
+    #[must_use]
+    pub fn exceeds_step<F: Fs>(&self, store: &Store<F>, visits_max: usize) -> bool {
+        let rest = (self.rest.as_ref()).filter(|it| !matches!(it, KeyRange::Key(_)));
+        self.op.pairs_needed_max() > visits_max
+            && rest.is_some_and(|it| {
+                store
+                    .index
+                    .candidates(it, self.revision)
+                    .nth(visits_max)
+                    .is_some()
+            })
+    }
+
     /// The part of [`RangeRead::step`] that needs no lock on the store, and may wait for the disk.
     ///
     /// # Errors

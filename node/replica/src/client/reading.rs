@@ -109,8 +109,10 @@ pub(super) async fn read_range(
         let state = running.read_state().await;
         check(&state, login, Need::Read(&op.range))?;
         let mut read = state.store.begin_range(op.clone())?;
-        let cold = read.begin_step(&state.store, FIRST_STEP_VISITS)?;
-        if cold.is_empty()
+        // A longer read begins again on another thread, which would waste this step.
+        if !read.exceeds_step(&state.store, FIRST_STEP_VISITS)
+            && let cold = read.begin_step(&state.store, FIRST_STEP_VISITS)?
+            && cold.is_empty()
             && read.finish_step(cold)?
             && let Some(answer) = try_answer(&running.answers, read.into_result(), encode)
         {

@@ -30,13 +30,11 @@ impl Wanted<'_> {
         self.start() + self.write.record_bytes(self.key)
     }
 
-    /// Returns true if `next` follows closely. The gap stays in memory as long as the values do, so it may
-    /// be at most as large as this record.
+    /// Returns true if `next` follows closely.
     fn is_read_with(&self, next: &Self) -> bool {
-        let gap_max = GAP_BYTES_MAX.min(self.end() - self.start());
         next.is_flushed
             && next.write.location.slot == self.write.location.slot
-            && next.start() <= self.end() + gap_max
+            && next.start() <= self.end() + GAP_BYTES_MAX
     }
 }
 
@@ -88,8 +86,15 @@ impl<F: Fs> Log<F> {
             return Ok(false);
         }
         let bytes = Bytes::from(bytes);
+        // Shared gaps stay in memory as long as the values do, so they may be at most as large as the records.
+        let record_bytes: u64 = group.iter().map(|one| one.end() - one.start()).sum();
+        let is_shared = bytes.len() as u64 <= 2 * record_bytes;
         for one in group {
-            let record = bytes.slice(at(one.start())..at(one.end()));
+            let part = at(one.start())..at(one.end());
+            let record = match is_shared {
+                true => bytes.slice(part),
+                false => Bytes::copy_from_slice(&bytes[part]),
+            };
             found(
                 one.place,
                 DecodedRecord::decode(&record, segment, one.key, one.write)?,

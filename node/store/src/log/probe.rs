@@ -1,5 +1,7 @@
 //! Tells whether a record can be read without waiting for the disk, from its first and its last page.
 
+use std::collections::BTreeSet;
+
 use raftery_fs::{Fs, FsFile};
 
 use super::{Log, RecordReader};
@@ -10,9 +12,9 @@ const PAGE_BYTES: u64 = 4096;
 /// A reader tries to read a record up to this size whole, which takes one system call instead of three.
 const WHOLE_BYTES_MAX: u64 = 32 << 10;
 
-/// Remembers the last page that was in memory, since small records often share one.
+/// Remembers the pages that were in memory, since small records often share one.
 #[derive(Default)]
-pub(crate) struct CacheProbe(Option<(Slot, u64)>);
+pub(crate) struct CacheProbe(BTreeSet<(Slot, u64)>);
 
 impl CacheProbe {
     pub(crate) fn finds<F: Fs>(&mut self, log: &Log<F>, key: &[u8], write: &RecordRef) -> bool {
@@ -25,10 +27,9 @@ impl CacheProbe {
         [start, start + write.record_bytes(key) - 1]
             .into_iter()
             .all(|at| {
-                let page = Some((write.location.slot, at / PAGE_BYTES));
-                let is_found = self.0 == page || segment.file.try_read_at(at, &mut [0]);
-                self.0 = page.filter(|_| is_found);
-                is_found
+                let page = (write.location.slot, at / PAGE_BYTES);
+                self.0.contains(&page)
+                    || (segment.file.try_read_at(at, &mut [0]) && self.0.insert(page))
             })
     }
 }
