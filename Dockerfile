@@ -3,8 +3,7 @@
 # stage "build". The targets may use only the instructions that hack/scratch-image.sh knows.
 #
 # Set the labels with: --build-arg VERSION=0.13.0 --build-arg REVISION=$(git rev-parse HEAD)
-# Look up the digest of another base image with: docker buildx imagetools inspect rust:TAG
-FROM docker.io/library/rust:1.95.0@sha256:f49565f188ee00bc2a18dd418183f2c5f23ef7d6e691890517ed341a598f67c3 AS build
+FROM docker.io/library/rust:1.100.1 AS build
 WORKDIR /src
 COPY . .
 # The images have no C library, so the programs are static. --target keeps that flag away from procedural macros. The

@@ -54,6 +54,9 @@ die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 # at_least WANTED FOUND: compares two versions.
 at_least() { printf '%s\n' "$1" "$2" | sort --version-sort --check=quiet; }
 
+# need_target TRIPLE: fails unless Rust has the standard library for it.
+need_target() { [ -d "$(rustc --print target-libdir --target "$1")" ] || die "Rust lacks the target $1; run: rustup target add $1"; }
+
 # provide NAME...: puts these programs on PATH, from the host or else from conda-forge. Also works as a step.
 provide() { "$ROOT/hack/tools/provide.sh" "$@" && hash -r; }
 

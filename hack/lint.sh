@@ -20,9 +20,9 @@ done < <(git ls-files --cached --others --exclude-standard | grep -vxFf hack/unl
 
 status=0
 "$linters/shellcheck" --external-sources "${scripts[@]}" || status=1
-"$linters/ruff" check --no-cache "${python[@]}" || status=1
+"$linters/ruff" check --no-cache --target-version py315 "${python[@]}" || status=1
 mapfile -t typed < <(printf '%s\n' "${python[@]}" | grep -vE '^(tests|hack/chart)/')
-"$linters/python3" -m mypy --strict --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
+"$linters/python3" -m mypy --strict --python-version 3.15 --cache-dir="$CHECKOUT_CACHE/mypy" "${typed[@]}" || status=1
 "$linters/actionlint" -shellcheck "$linters/shellcheck" || status=1
 web=$(hack/tools/conda.sh web-linters)
 for project in console hack/docs; do

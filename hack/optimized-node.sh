@@ -33,17 +33,8 @@ build() {
   cp "$home/$1/$(host_triple)/dist/raftery-node" "$home/$1/"
 }
 
-# The format of recordings changes with the major version of LLVM.
-find_profdata() {
-  local program wanted
-  program=$(rustc --print sysroot)/lib/rustlib/$(host_triple)/bin/llvm-profdata
-  if [ ! -x "$program" ]; then
-    wanted=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-    program=$(hack/tools/conda.sh llvm 2> /dev/null)/llvm-profdata || return 1
-    [[ $("$program" --version) == *"version $wanted."* ]] || return 1
-  fi
-  say "$program"
-}
+# The format of recordings changes with the version of LLVM, so only the toolchain's own program reads them.
+profdata=$(rustc --print sysroot)/lib/rustlib/$(host_triple)/bin/llvm-profdata
 
 record() {
   local bench
@@ -56,7 +47,7 @@ record() {
   "$profdata" merge --output="$home/node.profdata" "$home/recording"
 }
 
-if [[ $PGO = 1 && -z $given ]] && ! { command -v setpriv > /dev/null && profdata=$(find_profdata); }; then
+if [[ $PGO = 1 && -z $given ]] && ! { command -v setpriv > /dev/null && [ -x "$profdata" ]; }; then
   say "warning: the node will be slower, because llvm-profdata or setpriv is missing." \
     "Run 'rustup component add llvm-tools', and install util-linux" >&2
   PGO=0

@@ -52,9 +52,9 @@ check_build() { # gigabytes
   local version foreign
   [ "$(uname -s)" = Linux ] || die "the node runs only on Linux"
   if has cargo && version=$(rustc --version | cut -d' ' -f2); then
-    at_least 1.95 "$version" || report_missing "Rust 1.95 or newer (found $version)" "rustup update stable"
+    at_least 1.100 "$version" || report_missing "Rust 1.100 or newer (found $version)" "rustup update stable"
   else
-    report_missing "Rust 1.95 or newer" "install it from https://rustup.rs"
+    report_missing "Rust 1.100 or newer" "install it from https://rustup.rs"
   fi
   links || { need gcc && need libc6-dev glibc-devel; }
   # Later builds add little.

@@ -133,8 +133,7 @@ def bundled_library(package: Json) -> Json:
     sources = Path(package["manifest_path"]).parent
     match package["name"]:
         case "libmimalloc-sys":
-            series = "v2" if "v2" in package["resolved"]["features"] else "v3"
-            number = constant(sources / f"c_src/mimalloc/{series}/include/mimalloc.h", "MI_MALLOC_VERSION")
+            number = constant(sources / "mimalloc/include/mimalloc.h", "MI_MALLOC_VERSION")
             version = f"{number // 10000}.{number // 100 % 100}.{number % 100}"
             return library("mimalloc", version, f"pkg:github/microsoft/mimalloc@v{version}", "MIT")
         case "zstd-sys":

@@ -31,7 +31,7 @@ jobs:
         . hack/release.sh
         [ "$GITHUB_REF_NAME" = "v$VERSION" ] || die "the tag is $GITHUB_REF_NAME, but Cargo.toml has version $VERSION"
         [ -n "$REGISTRY" ] || die "set the variable REGISTRY in the settings of the repository"
-    - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal --component llvm-tools && rustup default 1.100
     - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-client
     # Both runners have Helm.
     - run: make dist
@@ -60,7 +60,7 @@ jobs:
     - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
       with:
         persist-credentials: false
-    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
     - run: hack/auditable.sh build --locked --release --target "$TRIPLE" --package raftery-cli
     - name: Check the version, and that the playground says why it can't run
       run: |
@@ -87,7 +87,7 @@ jobs:
       with:
         persist-credentials: false
     # Cargo finds the licences of the programs for macOS.
-    - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
     # Each artifact gets a directory with its name.
     - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
       with:

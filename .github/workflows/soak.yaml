@@ -28,7 +28,7 @@ jobs:
         path: tests/soak-results.tsv
         key: soak-${{ github.run_id }}-${{ github.run_attempt }}
         restore-keys: soak-
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt,llvm-tools && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt,llvm-tools --target aarch64-unknown-linux-gnu,aarch64-apple-darwin && rustup default 1.100
     - run: >-
         sudo apt-get update && sudo apt-get install --yes --no-install-recommends
         gdb "linux-tools-$(uname -r)" ipset mmdebstrap qemu-system-x86 qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross

@@ -1,6 +1,6 @@
 module raftery.dev/hack/neighbours
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/prometheus-operator/prometheus-operator/cmd/operator

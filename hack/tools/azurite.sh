@@ -5,7 +5,7 @@ set -euo pipefail
 # shellcheck source=hack/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
-version=3.35.0
+version=3.38.0
 home=$RAFTERY_CACHE/azurite-$version
 
 if [ ! -d "$home" ]; then

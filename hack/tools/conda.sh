@@ -14,23 +14,21 @@ case ${1:-} in
   helm3) packages=(kubernetes-helm=3.19.0) ;;
   kubernetes) packages=(kubernetes-{server,node,client}"=1.34.3") ;;
   linters) packages=(actionlint=1.7.12 cargo-deny=0.19.0 mypy=2.3.0 ruff=0.16.9 shellcheck=0.11.0) ;;
-  llvm) packages=(llvm-tools=22.1.2) ;;
-  macos) packages=(rust=1.96.0 rust-std-aarch64-apple-darwin=1.96.0 zig=0.15.2) ;;
   mdbook) packages=(mdbook=0.5.2) ;;
   minio) packages=(minio-server=2025.01.20.14.49.07) ;;
   mongodb) packages=("mongodb=$MONGODB_VERSION") home=$MONGODB_HOME ;;
   nextest) packages=(cargo-nextest=0.9.132) ;;
   older-mongodb) packages=(mongodb=7.0.34) ;;
   openssl) packages=(openssl=3.5.9) ;;
-  postgresql) packages=(postgresql=17.10 python=3.12 pip) ;;
+  postgresql) packages=(postgresql=17.10 python=3.15 pip) ;;
   procps) packages=(procps-ng=4.0.4) ;;
   prometheus) packages=(prometheus=2.34.0) ;;
   protoc) packages=(libprotobuf=6.33.5) ;;
-  python) packages=(python=3.12) ;;
-  rust-src) packages=(rust=1.95.0 rust-src=1.95.0) ;;
+  python) packages=(python=3.15) ;;
   seaweedfs) packages=(seaweedfs=4.18) ;;
   syft) packages=(syft=1.44.0) ;;
   web-linters) packages=(biome=2.4.10 typescript=5.9.3) ;;
+  zig) packages=(zig=0.15.2) ;;
   *) die "usage: conda.sh $(sed -n 's/^  \([a-z0-9.-]*\)) packages=.*/\1/p' "$0" | paste -sd '|')" ;;
 esac
 home=${home:-$RAFTERY_CACHE/$1-$(sha256sum <<< "${packages[*]}" | cut -c1-16)}

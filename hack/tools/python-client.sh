@@ -4,8 +4,8 @@
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
-packages=("aetcd==$AETCD_VERSION" grpcio==1.86.1 protobuf==7.37.0 typing_extensions==4.16.0
-  etcd3gw==2.7.0 certifi==2026.10.19.post1 charset-normalizer==3.5.3 debtcollector==3.2.0 futurist==3.5.0 idna==3.22
+packages=("aetcd==$AETCD_VERSION" grpcio==1.86.1 protobuf==7.37.1 typing_extensions==4.16.0
+  etcd3gw==2.8.0 certifi==2026.10.19.post1 charset-normalizer==3.5.3 debtcollector==3.2.0 futurist==3.5.0 idna==3.22
   pbr==7.1.3 requests==2.34.2 urllib3==2.8.1 wrapt==2.5.2)
 if [ "$(cat "$AETCD_HOME/.installed" 2> /dev/null)" != "${packages[*]}" ] || [ ! -x "$RAFTERY_PYTHON" ]; then
   provide python

@@ -47,7 +47,6 @@ const SINGLE_THREAD_CORES_MAX: usize = 2;
 const ASYNC_THREADS_MAX: usize = 4;
 
 /// Runs the process with its arguments and its environment, and returns its exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1).peekable();
     if arguments.peek().is_some_and(|it| it == salvage::COMMAND) {

@@ -10,8 +10,8 @@ import (
 	"os"
 	"regexp"
 
+	"cel.dev/cel-go/cel"
 	"github.com/fluxcd/cli-utils/pkg/kstatus/status"
-	"github.com/google/cel-go/cel"
 	lua "github.com/yuin/gopher-lua"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"

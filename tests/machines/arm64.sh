@@ -12,10 +12,9 @@ target=$CHECKOUT_CACHE/arm64
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# The standard library is built too, so that the user's toolchain needs no second target.
-rust=$(hack/tools/conda.sh rust-src)
-RUSTC=$rust/rustc RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C target-feature=+crt-static -C linker=aarch64-linux-gnu-gcc" \
-  "$rust/cargo" build -Zbuild-std --locked --target $triple --target-dir "$target" --package raftery-node --bin raftery-node
+need_target $triple
+RUSTFLAGS="-C target-feature=+crt-static -C linker=aarch64-linux-gnu-gcc" \
+  cargo build --locked --target $triple --target-dir "$target" --package raftery-node --bin raftery-node
 
 # run_tests FILTER [OPTION...]: runs tests whose nodes are emulated with these options.
 run_tests() {

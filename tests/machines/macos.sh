@@ -4,7 +4,8 @@ set -euo pipefail
 # shellcheck source=tests/release/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../release/lib.sh"
 cd "$ROOT"
-tools=$(hack/tools/conda.sh macos)
+need_target aarch64-apple-darwin
+tools=$(hack/tools/conda.sh zig)
 
 # Build scripts compile C. Zig has the headers of macOS, but names the target in another way.
 cat > "$WORK/cc" << 'END'

@@ -17,11 +17,11 @@ check() { bare BASH_ENV="$work/no-sbin" "$@"; }
 # shellcheck disable=SC2016
 program stat 'if [ "$2" = %b ]; then echo 1; else echo $((${FREE:-99} << 30)); fi'
 program dnf 'exit 1'
-fails_with 'Rust 1.95 or newer.*sudo dnf install gcc glibc-devel' check hack/preflight.sh build
+fails_with 'Rust 1.100 or newer.*sudo dnf install gcc glibc-devel' check hack/preflight.sh build
 program cargo :
-program rustc 'echo rustc 1.94.1'
+program rustc 'echo rustc 1.99.1'
 program cc '[[ $* != *-static* ]]'
-fails_with 'found 1.94.1' check hack/preflight.sh build
+fails_with 'found 1.99.1' check hack/preflight.sh build
 program rustc 'echo rustc 1.100.0'
 fails_with 'free disk .*found 2 GB' check FREE=2 hack/preflight.sh build
 check hack/preflight.sh build || die "a build needs more than Rust and a C compiler"

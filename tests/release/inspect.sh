@@ -22,7 +22,7 @@ for stage in $RELEASE_STAGES; do
   tar -xOf "$image" --wildcards '*.tar' | tar --ignore-zeros --extract --directory="$stage"
 done
 python3 -m venv venv
-venv/bin/pip install --quiet --disable-pip-version-check 'cyclonedx-python-lib[json-validation]==11.12.0'
+venv/bin/pip install --quiet --disable-pip-version-check 'cyclonedx-python-lib[json-validation]==11.14.0'
 venv/bin/python -B "$ROOT/tests/release/inspect_sbom.py" "$dist/raftery-$suffix.cdx.json"
 
 # with_symbols COMMAND...: runs it as if the symbols had been unpacked into /usr/lib/debug, as the manual says.

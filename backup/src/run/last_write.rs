@@ -39,7 +39,7 @@ pub(super) async fn prove_last_write(recording: &Recording<'_>) -> Infallible {
     let (job, mut pause) = (recording.job, RETRY_AFTER);
     let order = job.monitor.order();
     let Some(order) = order.filter(|it| it.stores_last_write || it.prepares()) else {
-        return pending().await;
+        pending::<!>().await
     };
     job.monitor.set_verified(None, order.prepares());
     // The hash leaves out the users. A point follows their upload.
@@ -61,7 +61,7 @@ pub(super) async fn prove_last_write(recording: &Recording<'_>) -> Infallible {
         job.monitor
             .set_error(job.place, Task::LastWrite, result.as_ref().err());
         let Err(error) = result else {
-            return pending().await;
+            pending::<!>().await
         };
         if error.is::<Fault>() {
             verified = None;

@@ -80,7 +80,7 @@ pub(super) fn read_version(mut file: &File) -> Result<u64> {
 }
 
 pub(super) fn encode(record: &Record) -> Result<Vec<u8>> {
-    let body = postcard::to_stdvec(record)?;
+    let body = postcard::to_vec(record)?;
     let length = u32::try_from(body.len())?.to_le_bytes();
     let checksums = [crc32c(&length), crc32c(&body)].map(u32::to_le_bytes);
     Ok([&length[..], checksums.as_flattened(), &body].concat())

@@ -33,7 +33,7 @@ pub struct LedgerBatch {
 impl LedgerBatch {
     /// Encodes the batch as it is stored in the Raft log.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("numbers and lists always encode")
+        postcard::to_vec(self).expect("numbers and lists always encode")
     }
 }
 
@@ -149,7 +149,7 @@ mod tests {
             verdicts: (0..5).map(verdict).collect(),
             intervals: (0..5).map(interval).collect(),
         };
-        let bytes = postcard::to_stdvec(&batch).unwrap().len();
+        let bytes = postcard::to_vec(&batch).unwrap().len();
         assert!(bytes <= 1_024, "{bytes} bytes");
     }
 }

@@ -152,7 +152,8 @@ mod tests {
     fn translated(op: &WriteOp) -> Payload {
         let mut old = vec![0; COMMAND_HEADER_BYTES + 1];
         old[0] = COMMAND_LAYOUT;
-        let mut payload = Payload::Data(postcard::to_extend(op, old).unwrap().into());
+        postcard::to_extend(op, &mut old).unwrap();
+        let mut payload = Payload::Data(old.into());
         let translator = Translator {
             peers_use_tls: false,
         };

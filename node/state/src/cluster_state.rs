@@ -126,13 +126,13 @@ impl ClusterState {
         let rest = self.encode_without_quotas()?;
         let mut bytes = Vec::new();
         if let urls @ [_, ..] = self.source_urls() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_SOURCE_URLS, urls), bytes)?;
+            postcard::to_extend(&(LAYOUT_WITH_SOURCE_URLS, urls), &mut bytes)?;
         }
         if let at @ Some(_) = self.adopted_at() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), bytes)?;
+            postcard::to_extend(&(LAYOUT_WITH_ADOPTION, at), &mut bytes)?;
         }
         if !self.quota_rules.is_empty() {
-            bytes = postcard::to_extend(&(LAYOUT_WITH_QUOTAS, &self.quota_rules), bytes)?;
+            postcard::to_extend(&(LAYOUT_WITH_QUOTAS, &self.quota_rules), &mut bytes)?;
         }
         if bytes.is_empty() {
             return Ok(rest);
@@ -145,16 +145,16 @@ impl ClusterState {
         let bytes = if !self.leaderships.is_empty() || self.exit_grant.is_some() {
             let (live_move, leaderships) = (self.live_move(), &self.leaderships);
             let fields = (self, &self.origin, &self.auth, live_move, leaderships);
-            postcard::to_extend(&(fields, self.exit_grant), vec![LAYOUT_WITH_LEADERSHIPS])
+            postcard::to_vec(&(LAYOUT_WITH_LEADERSHIPS, fields, self.exit_grant))
         } else if let Some(live_move) = self.live_move() {
             let fields = (self, &self.origin, &self.auth, live_move);
-            postcard::to_extend(&fields, vec![LAYOUT_WITH_MOVE])
+            postcard::to_vec(&(LAYOUT_WITH_MOVE, fields))
         } else if *self.auth != Auth::default() {
-            postcard::to_extend(&(self, &self.origin, &self.auth), vec![LAYOUT_WITH_USERS])
+            postcard::to_vec(&(LAYOUT_WITH_USERS, self, &self.origin, &self.auth))
         } else if self.origin != Origin::default() {
-            postcard::to_extend(&(self, &self.origin), vec![LAYOUT_WITH_ORIGIN])
+            postcard::to_vec(&(LAYOUT_WITH_ORIGIN, self, &self.origin))
         } else {
-            postcard::to_extend(self, vec![LAYOUT])
+            postcard::to_vec(&(LAYOUT, self))
         };
         Ok(bytes?.into())
     }
@@ -576,7 +576,7 @@ impl Change {
                 Some(bytes)
             }
             Payload::ConfChange(change) => {
-                let bytes = postcard::to_extend(change, vec![MEMBERSHIP_KIND]);
+                let bytes = postcard::to_vec(&(MEMBERSHIP_KIND, change));
                 Some(bytes.expect("numbers and lists always encode"))
             }
         }

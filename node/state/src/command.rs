@@ -518,10 +518,10 @@ pub fn encode_as(
     header.extend_from_slice(&waiter.request.to_le_bytes());
     header.push(command.clock_use() as u8);
     if let Some(login) = login {
-        header = postcard::to_extend(login, header)?;
+        postcard::to_extend(login, &mut header)?;
     }
-    let all = postcard::to_extend(command, header)?;
-    Ok(all.into())
+    postcard::to_extend(command, &mut header)?;
+    Ok(header.into())
 }
 
 /// Reads which client waits for an encoded command, without decoding the command.

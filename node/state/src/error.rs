@@ -1,5 +1,8 @@
 //! Errors that several modules of this crate share.
 
+use std::convert::Infallible;
+
+use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use raftery_behaviour::Rules;
 use raftery_raft::{ConfChangeError, MemberId};
 
@@ -23,7 +26,10 @@ pub enum CommandError {
     #[error(
         "log entry holds an unknown or damaged command; upgrade this node if a newer version wrote it"
     )]
-    Command(#[from] postcard::Error),
+    Command(#[from] DeserializerError<UnexpectedEnd, Infallible>),
+    /// A value has no encoding.
+    #[error("cannot encode a command")]
+    Encoding(#[from] SerializerError<Infallible, Infallible>),
     /// This node doesn't support the cluster version.
     #[error(
         "cluster version is {version}, but this node supports at most {supported}; upgrade this node"

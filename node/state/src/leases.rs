@@ -315,7 +315,7 @@ mod tests {
         leases.grant(7, LEASE_TTL_MAX_S).unwrap();
         leases.grant(-8, 1).unwrap();
         leases.advance_clock(3_000);
-        let recorded = postcard::to_stdvec(&leases).unwrap();
+        let recorded = postcard::to_vec(&leases).unwrap();
         let read: Leases = postcard::from_bytes(&recorded).unwrap();
         assert_eq!(read, leases);
         assert_eq!(expired(&read), [-8]);

@@ -57,7 +57,7 @@ impl MemberRecord {
     /// # Errors
     /// If a value can't be encoded, which can't happen for a `MemberRecord`.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
-        Ok(postcard::to_stdvec(self)?.into())
+        Ok(postcard::to_vec(self)?.into())
     }
 
     /// Decodes the output of [`MemberRecord::encode`].

@@ -10,7 +10,7 @@ impl DeltaList {
         let (mut encoded, mut previous) = (Vec::new(), [0; 3]);
         for row in rows {
             let deltas = [0, 1, 2].map(|at| row[at].wrapping_sub(previous[at]));
-            postcard::to_io(&deltas, &mut encoded).expect("numbers always encode");
+            postcard::to_extend(&deltas, &mut encoded).expect("numbers always encode");
             previous = *row;
         }
         // A copy has the exact size. The allocator would not shrink the vector's own memory.

@@ -160,8 +160,10 @@ impl Manifest {
             next_number: u64_at(body, 64),
             next_sequence: u64_at(body, 72),
             segments: table
-                .chunks_exact(SEGMENT_ENTRY_BYTES)
-                .map(decode_sealed_segment)
+                .as_chunks::<SEGMENT_ENTRY_BYTES>()
+                .0
+                .iter()
+                .map(|entry| decode_sealed_segment(entry))
                 .collect(),
             checkpoint: Bytes::copy_from_slice(checkpoint),
         })

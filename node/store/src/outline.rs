@@ -82,7 +82,7 @@ impl Outline {
             put: (record.put).map(|it| (it.value.len(), it.create_revision, it.version, it.lease)),
             plain_bytes: record.put.and_then(|it| it.plain_bytes),
         };
-        postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
+        postcard::to_extend(&line, &mut self.bytes).expect("numbers and bytes always encode");
     }
 
     /// Records the final length of a segment that was still growing when the outline began.
@@ -108,7 +108,7 @@ impl Outline {
             put: lengths.map(|(stored, _)| (stored, it.create_revision, it.version, it.lease)),
             plain_bytes: lengths.and_then(|(_, plain)| plain),
         };
-        postcard::to_io(&line, &mut self.bytes).expect("numbers and bytes always encode");
+        postcard::to_extend(&line, &mut self.bytes).expect("numbers and bytes always encode");
     }
 
     pub(crate) fn size(&self) -> u64 {

@@ -87,9 +87,9 @@ impl Block {
         }
         let last = std::mem::replace(&mut self.last, revision);
         let written = match (i128::from(revision.main - last.main), revision.sub) {
-            (0, sub) => postcard::to_io(&(3 * (i128::from(sub) - i128::from(last.sub))), out),
-            (delta, 0) => postcard::to_io(&(3 * delta + 1), out),
-            (delta, sub) => postcard::to_io(&(3 * delta + 2, sub), out),
+            (0, sub) => postcard::to_extend(&(3 * (i128::from(sub) - i128::from(last.sub))), out),
+            (delta, 0) => postcard::to_extend(&(3 * delta + 1), out),
+            (delta, sub) => postcard::to_extend(&(3 * delta + 2, sub), out),
         };
         written.expect("numbers always encode");
     }

@@ -271,7 +271,7 @@ impl<F: Fs> Stage<F> {
             self.manifest.segments.push(sealed);
             self.manifest.next_number += 1;
         }
-        let summary = postcard::to_extend(&self.summary, Vec::new());
+        let summary = postcard::to_vec(&self.summary);
         self.manifest.checkpoint = summary.expect("numbers always encode").into();
         Ok(())
     }

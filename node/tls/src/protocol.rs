@@ -17,10 +17,18 @@ pub struct Protocol {
     pub(crate) versions: &'static [&'static SupportedProtocolVersion],
 }
 
+#[expect(
+    deprecated,
+    reason = "the other provider, aws-lc, is banned in deny.toml"
+)]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 impl Default for Protocol {
     fn default() -> Self {
         Self {
-            provider: Arc::new(ring::default_provider()),
+            provider: Arc::new(ring_provider()),
             versions: &VERSIONS,
         }
     }
@@ -42,7 +50,7 @@ impl Protocol {
             let why = "the minimum TLS version is higher than the maximum";
             return Err(Error::Protocol(why.to_owned()));
         }
-        let mut provider = ring::default_provider();
+        let mut provider = ring_provider();
         if !cipher_suites.is_empty() {
             retain_listed(&mut provider.cipher_suites, cipher_suites)?;
         }

@@ -43,7 +43,7 @@ pub(crate) fn report_other_class(view: &ClusterView<'_>) -> Option<Decision> {
     );
     if !is_class_overridden(view) {
         let wait = Decision::wait(summary).in_context("waiting to move a member");
-        return Some(wait).filter(|_| !(view.is_outside_window() && must_move(view, voter)));
+        return (!(view.is_outside_window() && must_move(view, voter))).then_some(wait);
     }
     let advice = format!(
         "New PVCs get a different storage class than their template requests, so the operator \

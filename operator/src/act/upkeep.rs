@@ -99,7 +99,7 @@ impl Writer<'_> {
             // A volume that leaves its storage class need not grow.
             let class = claim.spec.as_ref().map(|spec| &spec.storage_class_name);
             let wanted = &desired.goal.storage_class;
-            let size = Some(&*size).filter(|_| wanted.is_none() || class == Some(wanted));
+            let size = (wanted.is_none() || class == Some(wanted)).then_some(&*size);
             results.push(
                 self.update_claim(claim, size, (VERSION_ANNOTATION, version))
                     .await,

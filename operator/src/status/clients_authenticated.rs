@@ -19,7 +19,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, is_auth_enabled: bool) -> Con
     // reaches the pods of an older one only afterwards.
     let has_auth = inputs.desired.spec.auth.is_some();
     let demands_login = is_auth_enabled || (has_auth && !inputs.plan.notes.founded);
-    let wanted = Some(wanted).filter(|_| demands_login || !has_auth);
+    let wanted = (demands_login || !has_auth).then_some(wanted);
     let allows = |way| wanted == Some(way) || inputs.snapshot.served_access().any(|it| it == way);
     let risk = "anyone who can connect to port 2379 can read and change all data";
     if demands_login && allows(ClientAccess::Plaintext) {

@@ -284,7 +284,7 @@ impl SharedState {
     async fn write(self: Arc<Self>, number: u64) {
         let mut rng = fastrand::Rng::with_seed(number);
         let mut next_value = number;
-        for index in usize::try_from(number).expect("small").. {
+        for index in usize::try_from(number).expect("small")..usize::MAX {
             let Ok(mut client) = self.client(index).await else {
                 tokio::time::sleep(FAILURE_PAUSE).await;
                 continue;
@@ -374,7 +374,7 @@ impl SharedState {
     }
 
     async fn compact(self: Arc<Self>) {
-        for index in 0.. {
+        for index in 0..usize::MAX {
             tokio::time::sleep(self.options.compact_interval).await;
             let _compacting = self.compacting.lock().await;
             let compacted = async {

@@ -39,5 +39,7 @@ pub mod safety;
 mod types;
 pub mod writes;
 
+// Cargo.toml explains this dependency.
+use allocation_counter as _;
 pub use defect::Defect;
 pub use types::{Id, MEMBERS, MemberSet, PROMISE_MAX, QUORUM, Term};

@@ -291,8 +291,9 @@ impl RestoresModel<'_> {
 
     fn report(&self, member: Member, mind: &Mind, term: Term) -> LogReport {
         let (at, mark) = (entry(member.log.max(mind.known_commit)), None);
-        let membership =
-            Some(self.last_change(member.log)).filter(|_| self.has(Rule::NewestMembership));
+        let membership = self
+            .has(Rule::NewestMembership)
+            .then(|| self.last_change(member.log));
         LogReport {
             term,
             last: entry(member.log),

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::batch::{ChainHash, LedgerBatch, LedgerRow};
 
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
+
 /// A batch in memory. It stays encoded as in the Raft log, which takes a fifth of the memory.
 ///
 /// Invariant: `batch` can be decoded.
@@ -36,9 +38,9 @@ struct StoredRow {
 }
 
 impl TryFrom<StoredRow> for EncodedRow {
-    type Error = postcard::Error;
+    type Error = DecodeError;
 
-    fn try_from(stored: StoredRow) -> Result<Self, postcard::Error> {
+    fn try_from(stored: StoredRow) -> Result<Self, DecodeError> {
         let batch: LedgerBatch = postcard::from_bytes(&stored.batch)?;
         Ok(Self {
             index: stored.index,
@@ -51,7 +53,7 @@ impl TryFrom<StoredRow> for EncodedRow {
 
 /// Encodes the content of a block for the disk.
 pub(super) fn encode_block(rows: &[EncodedRow]) -> Vec<u8> {
-    postcard::to_stdvec(rows).expect("numbers and lists always encode")
+    postcard::to_vec(rows).expect("numbers and lists always encode")
 }
 
 /// The time range of a block on disk.
@@ -116,8 +118,8 @@ impl Rows {
 #[error("cannot decode a block of the ledger: {0}")]
 pub struct BlockError(String);
 
-impl From<postcard::Error> for BlockError {
-    fn from(error: postcard::Error) -> Self {
+impl From<DecodeError> for BlockError {
+    fn from(error: DecodeError) -> Self {
         Self(error.to_string())
     }
 }
@@ -169,7 +171,7 @@ impl DecodedRows {
         index: u64,
         chain_before: ChainHash,
         batch: &[u8],
-    ) -> Result<(), postcard::Error> {
+    ) -> Result<(), DecodeError> {
         self.chain_before.get_or_insert(chain_before);
         self.rows.push(LedgerRow {
             index,

@@ -260,7 +260,7 @@ fn gaps_are_bounded_by_merging_the_oldest() {
 #[test]
 fn batches_survive_the_encoding_of_the_log() {
     let batch = batch(3, 4);
-    let bytes = postcard::to_stdvec(&batch).unwrap();
+    let bytes = postcard::to_vec(&batch).unwrap();
     assert_eq!(postcard::from_bytes::<LedgerBatch>(&bytes).unwrap(), batch);
 }
 
@@ -336,8 +336,7 @@ fn full_blocks_move_to_disk_and_blocks_without_retained_batches_are_deleted() {
         assert_eq!(retained, expected);
         assert!(ledger.blocks.len() <= 3, "{:?}", ledger.blocks.keys());
     }
-    let copied: Ledger =
-        postcard::from_bytes(&postcard::to_stdvec(&ledger.ledger).unwrap()).unwrap();
+    let copied: Ledger = postcard::from_bytes(&postcard::to_vec(&ledger.ledger).unwrap()).unwrap();
     assert_eq!(copied, ledger.ledger);
 }
 

@@ -64,7 +64,7 @@ impl StatusView<'_> {
     /// As [`Handle::linearizable_barrier`].
     pub async fn overview_for_peer(&self) -> Result<Vec<u8>, RequestError> {
         let overview = self.own_overview().await?;
-        Ok(postcard::to_stdvec(&overview).expect("an overview can always be encoded"))
+        Ok(postcard::to_vec(&overview).expect("an overview can always be encoded"))
     }
 
     async fn own_overview(&self) -> Result<Overview, RequestError> {

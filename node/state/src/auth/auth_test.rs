@@ -357,7 +357,7 @@ fn a_change_copies_only_a_few_users() {
     };
     let [few, many] = [500, 5_000].map(|users| {
         let auth = (0..users).fold(Auth::default(), add);
-        let stored = postcard::to_stdvec(&auth).unwrap();
+        let stored = postcard::to_vec(&auth).unwrap();
         assert_eq!(postcard::from_bytes::<Auth>(&stored).unwrap(), auth);
         allocation_counter::measure(|| drop(add(auth, users))).bytes_total
     });

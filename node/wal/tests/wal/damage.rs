@@ -210,7 +210,7 @@ fn a_log_with_many_unreadable_pages_is_not_repaired() {
         wal.seal().unwrap();
         drop(wal);
         fs.make_unreadable(&segment(1), 8192..8192 + pages * 4096);
-        let error = Wal::open(fs.clone(), dir(), options).unwrap_err();
+        let error = Wal::open(fs, dir(), options).unwrap_err();
         let can_be_repaired = matches!(error, WalError::Repairable(_));
         assert_eq!(can_be_repaired, is_repaired, "{pages}: {error}");
     }

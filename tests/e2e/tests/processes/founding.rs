@@ -126,8 +126,7 @@ async fn a_majority_waits_for_a_founder_that_awaits_data() -> Outcome {
 async fn members_are_replaced_in_place_under_another_token() -> Outcome {
     let mut cluster = Cluster::started(3).await?;
     let old = cluster_id(&cluster.nodes[0]).await?;
-    for index in 0..3 {
-        let node = &mut cluster.nodes[index];
+    for (index, node) in cluster.nodes.iter_mut().enumerate() {
         wipe(node)?;
         node.set("initial-cluster-token", "second");
         node.start()?;

@@ -158,7 +158,7 @@ impl Cluster<'_> {
 
     /// An old copy can't wait for voters that it doesn't know, so this is promised only for a fixed membership.
     fn promise_to_keep(&mut self, history: History) {
-        self.promises.must_keep = Some(history).filter(|_| !self.has_changes);
+        self.promises.must_keep = (!self.has_changes).then_some(history);
     }
 
     /// All members stop, get volumes of any age, and start while they still wait for each other. The newest copy must

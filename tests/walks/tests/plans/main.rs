@@ -1,7 +1,5 @@
 //! Fixed walks: what the operator does in a given situation. The model checks its rules in each.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 mod admission;
 mod attempts;
 mod audition;

@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, OpenAccMode, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
+    Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 use rustix::fs::FallocateFlags;
 
@@ -146,7 +146,7 @@ impl Passthrough {
     fn change(
         &self,
         inode: INodeNo,
-        mode: Option<u32>,
+        mode: Option<Mode>,
         size: Option<u64>,
         handle: Option<FileHandle>,
     ) -> Result<FileAttr, Errno> {
@@ -166,7 +166,7 @@ impl Passthrough {
             file.set_len(size)?;
         }
         if let Some(mode) = mode {
-            file.set_permissions(Permissions::from_mode(mode & 0o7777))?;
+            file.set_permissions(Permissions::from_mode(mode.bits().into()))?;
         }
         Ok(attributes(inode, &file.metadata()?))
     }
@@ -268,21 +268,12 @@ impl Filesystem for Passthrough {
         &self,
         _: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
-        let changed = self.change(inode, mode, size, handle);
+        let changed = self.change(inode, changes.mode, changes.size, handle);
         answer!(reply, changed, entry => reply.attr(&CACHE_TIME, &entry));
     }
 
@@ -291,13 +282,17 @@ impl Filesystem for Passthrough {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let made = self.before_growing(BLOCK_BYTES).and_then(|()| {
             let path = self.child(parent, name)?;
-            fs::DirBuilder::new().mode(mode & !umask).create(&path)?;
+            fs::DirBuilder::new()
+                .mode(mode.difference(umask).bits().into())
+                .create(&path)?;
             self.entry(&path)
         });
         answer!(reply, made, entry => reply.entry(&CACHE_TIME, &entry, Generation(0)));
@@ -331,6 +326,7 @@ impl Filesystem for Passthrough {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         self.faults.wait_while_frozen();
@@ -346,7 +342,7 @@ impl Filesystem for Passthrough {
         answer!(reply, done, () => reply.ok());
     }
 
-    fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
         self.faults.wait_while_frozen();
         let opened = self.path(inode).and_then(|path| {
             // Files opened for writing must be readable, too: the kernel reads pages before it
@@ -362,9 +358,12 @@ impl Filesystem for Passthrough {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _flags: i32,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let created = self.before_growing(BLOCK_BYTES).and_then(|()| {
@@ -373,7 +372,7 @@ impl Filesystem for Passthrough {
                 .read(true)
                 .write(true)
                 .create_new(true)
-                .mode(mode & !umask)
+                .mode(mode.difference(umask).bits().into())
                 .open(&path)?;
             Ok((self.entry(&path)?, file))
         });
@@ -447,10 +446,10 @@ impl Filesystem for Passthrough {
         handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: fuser::FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        let flags = FallocateFlags::from_bits_retain(mode.cast_unsigned());
+        let flags = FallocateFlags::from_bits_retain(mode.bits().cast_unsigned());
         let done = self.file(handle).and_then(|file| {
             let present = file.metadata()?.len();
             self.before_growing((offset + length).saturating_sub(present))?;
