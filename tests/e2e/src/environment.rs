@@ -127,17 +127,12 @@ fn existing(path: PathBuf, remedy: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Tests are in `release/deps`, the demo and all other programs in `release`.
+/// Tests are in `debug/build/PACKAGE/HASH/out`, the demo and all other programs in `debug`.
 fn build_directory() -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find the path of this program")?;
-    let directory = own
-        .parent()
-        .context("the path of this program has no parent")?;
-    if directory.ends_with("deps") {
-        return Ok(directory
-            .parent()
-            .context("the directory deps has no parent")?
-            .to_owned());
-    }
-    Ok(directory.to_owned())
+    let is_test = own.parent().is_some_and(|it| it.ends_with("out"));
+    let directory = own.ancestors().nth(if is_test { 5 } else { 1 });
+    Ok(directory
+        .context("the path of this program is too short")?
+        .to_owned())
 }
