@@ -226,7 +226,7 @@ if [ -d /sys/kernel/mm/transparent_hugepage ]; then export MALLOC_CONF=${MALLOC_
 # static_twin PROGRAM: prints the path of what hack/bin/raftery-linker has linked beside a program in Cargo's directory.
 static_twin() {
   local name=${1##*/} log
-  for log in "${1%/*}"/build/raftery-*/*/out/"${name//-/_}".static.log; do
+  for log in "${1%/*}"/build/raftery*/*/out/"${name//-/_}".static.log; do
     cmp --silent "$1" "${log%.static.log}" || continue
     if [ -e "${log%.log}" ]; then say "${log%.log}" && return; fi
     tail -n 5 "$log" | cut -c1-200 >&2

@@ -79,7 +79,7 @@ if [ "$(cat "$home/inputs" 2> /dev/null)" != "$inputs" ]; then
   say "$inputs" > "$home/inputs"
 fi
 # The compiler silently ignores a recording of other symbols.
-if [ -n "$given" ] && ! grep -qaFf <(nm "$home/raftery-node" | grep -o '_ZN[0-9]*raftery_.*') "$given"; then
+if [ -n "$given" ] && ! grep -qaFf <(nm "$home/raftery-node" | grep -o '_R.*[0-9]raftery_.*') "$given"; then
   die "PROFDATA=$given describes no function of this node, because it is of another version, Rust release or" \
     "architecture. Build without PROFDATA"
 fi

@@ -141,10 +141,10 @@ def bundled_library(package: Json) -> Json:
             version = ".".join(map(str, parts))
             found = library("zstd", version, f"pkg:github/facebook/zstd@v{version}", "BSD-3-Clause")
             return found | {"cpe": f"cpe:2.3:a:facebook:zstandard:{version}:*:*:*:*:*:*:*"}
-        case "ring":
-            version = package["version"]
-            found = library("ring-core", version, f"{crate_url(('ring', version))}#crypto", package["license"])
-            return found | {"description": "The C and assembly code of ring. It derives from BoringSSL, and has ring's version."}
+        case "aws-lc-sys":
+            header = (sources / "aws-lc/include/openssl/base.h").read_text()
+            version = header.split('#define AWSLC_VERSION_NUMBER_STRING "')[1].split('"')[0]
+            return library("aws-lc", version, f"pkg:github/aws/aws-lc@v{version}", package["license"])
     fail(f"the crate {package['name']} links code that isn't Rust. Add its library to bundled_library in hack/sbom.py")
 
 

@@ -30,13 +30,6 @@ fn run_until_signal(args: Args) -> anyhow::Result<()> {
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .init();
-    #[expect(
-        deprecated,
-        reason = "the other provider, aws-lc, is banned in deny.toml"
-    )]
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("another TLS provider is already installed"))?;
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

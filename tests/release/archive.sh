@@ -51,7 +51,7 @@ sbom=$dist/raftery-$suffix.cdx.json
 for program in raftery-node raftery; do
   grep -qF "$(sha256sum < bin/$program | cut -c1-64)" "$sbom" || die "the SBOM lacks the checksum of bin/$program"
 done
-for name in glibc libgcc mimalloc ring-core rust-std zstd; do
+for name in aws-lc glibc libgcc mimalloc rust-std zstd; do
   grep -qF "\"name\": \"$name\"" "$sbom" || die "the SBOM lacks $name"
 done
 

@@ -57,7 +57,7 @@ grep "^$(printf %016x $((0x$address - ${function##*+} - 0x$loaded + linked))) " 
   die "perf names $function for a sample that belongs to another function"
 
 # The line tables name functions without their modules, so gdb gets the address of a function of ours.
-start=$(awk '$2 ~ /[tT]/ && $3 ~ /^_ZN[0-9]+raftery_/ && !n++ { print $1 }' names)
+start=$(awk '$2 ~ /[tT]/ && $3 ~ /^_RNv.*[0-9]raftery_/ && !n++ { print $1 }' names)
 found=$(with_symbols gdb --batch --nx -ex "info line *0x$start" -ex 'set language c' -ex 'x/s &__libc_version' "$node" 2>&1) ||
   die "gdb failed: $found"
 line=$(grep -oE '^Line [0-9]+ of "[^"]*\.rs"' <<< "$found") || die "gdb doesn't find the node's source lines: $found"
@@ -67,11 +67,11 @@ grep -A 1 '"name": "glibc"' "$dist/raftery-$suffix.cdx.json" | grep -F "\"versio
 say "figure: gdb finds a function at ${line,}, and the SBOM's glibc $glibc"
 
 # The symbols show which C libraries are linked, without asking Cargo.
-prefixes=$(grep -oP ' \K(mi_|ZSTD_|ring_core_|_Unwind_)' names | sort -u)
-[ "$(wc -l <<< "$prefixes")" = 4 ] || die "the SBOM has mimalloc, zstd, ring and libgcc, but the node has only: $prefixes"
+prefixes=$(grep -oP ' \K(mi_|ZSTD_|aws_lc_|_Unwind_)' names | sort -u)
+[ "$(wc -l <<< "$prefixes")" = 4 ] || die "the SBOM has mimalloc, zstd, AWS-LC and libgcc, but the node has only: $prefixes"
 
 profile=$dist/raftery-node-$suffix.profdata
 [ -f "$profile" ] || die "the release has no optimisation profile; build it with llvm-profdata, and without PGO=0"
-functions=$(grep -aoFf <(grep -o '_ZN[0-9]*raftery_.*' names) "$profile" | sort -u | wc -l) ||
+functions=$(grep -aoFf <(grep -o '_R.*[0-9]raftery_.*' names) "$profile" | sort -u | wc -l) ||
   die "the optimisation profile describes no function of the node"
 say "figure: the optimisation profile describes $functions of our functions in the node"

@@ -11,7 +11,7 @@ from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
 ROOT = Path(__file__).resolve().parents[2]
-SYSTEM = {"glibc", "libgcc", "ring-core", "rust-std"}
+SYSTEM = {"aws-lc", "glibc", "libgcc", "rust-std"}
 # For each program: its package, its paths in the images, and its libraries that aren't crates.
 PROGRAMS = {
     "raftery-node": ("raftery-node", ["node/raftery-node", "kubeadm/usr/local/bin/etcd"], SYSTEM | {"mimalloc", "zstd"}),

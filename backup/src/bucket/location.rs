@@ -34,12 +34,6 @@ pub(super) fn open(
         "the backup's URL must contain no credentials, `?` or `#`; set environment variables such as \
          AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL"
     );
-    // It fails only if it was done before.
-    #[expect(
-        deprecated,
-        reason = "the other provider, aws-lc, is banned in deny.toml"
-    )]
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let cloud = match (url.scheme(), url.host_str(), url.port()) {
         ("file", ..) => {
             let path = url.to_file_path().ok().with_context(|| format!("{text} names a host; write file:///DIRECTORY with three slashes, or ./DIRECTORY"))?;

@@ -39,11 +39,7 @@ pub(super) fn config(
     trusted.extend(CertificateDer::pem_slice_iter(of_proxy.as_bytes()).flatten());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
-    #[expect(
-        deprecated,
-        reason = "the other provider, aws-lc, is banned in deny.toml"
-    )]
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let verifier = Verifier {
         trusted,
         roots,

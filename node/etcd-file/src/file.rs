@@ -3,9 +3,9 @@
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use crc32c::crc32c_append;
-use ring::digest::{Context, SHA256};
 
 use crate::bolt::{Bucket, Cursor, Database};
 use crate::buckets::Buckets;

@@ -3,10 +3,10 @@
 //! A token is base64 of: an HMAC of the rest (32 bytes), the auth revision (8), the time of its issue as a
 //! [stamp](raftery_replica::handle::Handle::stamp_now) (8), and the user's name.
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use raftery_state::auth::{PasswordHash, TokenKey};
-use ring::hmac;
 
 /// Tells these tokens from etcd's, and from later formats.
 const PREFIX: &str = "r1.";

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::hmac;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
@@ -13,7 +14,6 @@ use raftery_replica::caller::Caller;
 use raftery_replica::error::RequestError;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::pool::Pool;
-use ring::hmac;
 use tokio::sync::oneshot;
 
 use crate::recent::Recent;

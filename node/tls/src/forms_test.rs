@@ -258,14 +258,8 @@ fn an_unusable_key_is_refused_with_the_cause() {
     for (key, expected) in [
         (
             RSA_1024,
-            "has an RSA key of 1024 bits; use one of 2048, 3072 or 4096 bits",
+            "has an RSA key of 1024 bits; use one of 2048 to 8192 bits",
         ),
-        (
-            "RSA -pkeyopt rsa_keygen_bits:2560",
-            "has an RSA key of 2560 bits",
-        ),
-        ("RSA -pkeyopt rsa_keygen_pubexp:3", "with the exponent 3"),
-        (P521, "has a key of the unsupported type ECDSA P-521"),
         ("ED448", "has a key of the unsupported type Ed448"),
     ] {
         files.issue_with("a", key, "ca", HOST, "");
@@ -287,7 +281,7 @@ fn an_unusable_key_is_refused_with_the_cause() {
 async fn an_unusable_chain_is_refused_with_the_cause() {
     let files = Files::new();
     files.root("small", RSA_1024);
-    files.root("wide", P521);
+    files.root("wide", "ED448");
     files.issue_with("middle", P256, "ca", CA, "-sha224");
     let unknown = "1.3.6.1.4.1.32473.2=critical,ASN1:NULL";
     for (signer, extensions, options, trusted, expected) in [
@@ -324,11 +318,26 @@ async fn an_unusable_chain_is_refused_with_the_cause() {
             HOST,
             "",
             "wide",
-            "which has a key of the unsupported type ECDSA P-521",
+            "which has a key of the unsupported type Ed448",
         ),
     ] {
         files.issue_with("a", P256, signer, extensions, options);
         let refusal = files.connect("a", "server", trusted).await.unwrap_err();
         assert!(refusal.contains(expected), "{refusal}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs openssl; `make test` runs it"]
+async fn the_rarer_keys_that_go_accepts_work() {
+    let files = Files::new();
+    files.root("wide", P521);
+    for key in [
+        P521,
+        "RSA -pkeyopt rsa_keygen_bits:2560",
+        "RSA -pkeyopt rsa_keygen_pubexp:3",
+    ] {
+        files.issue_with("a", key, "wide", HOST, "-sha512");
+        files.connect("a", "a", "wide").await.unwrap();
     }
 }

@@ -11,7 +11,6 @@ mod certificate;
 mod channel;
 mod credentials;
 mod der;
-mod ecdsa_sha512;
 mod error;
 mod key;
 mod path;

@@ -17,7 +17,6 @@ use rustls::pki_types::{
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::der;
-use crate::ecdsa_sha512::EcdsaSha512;
 
 // Parts of certificates, as DER.
 const VERSION_TAG: u8 = 0xa0;
@@ -43,9 +42,6 @@ pub(crate) fn verify(
         certificates.push(copy.as_ref().map_or(original, |copy| &copy.whole).clone());
         copies.extend(copy);
     }
-    let mut algorithms = algorithms.to_vec();
-    algorithms.push(&EcdsaSha512::P256);
-    algorithms.push(&EcdsaSha512::P384);
     let over_originals = |&algorithm| OverOriginals {
         algorithm,
         copies: &copies,

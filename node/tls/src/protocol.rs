@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -17,18 +17,10 @@ pub struct Protocol {
     pub(crate) versions: &'static [&'static SupportedProtocolVersion],
 }
 
-#[expect(
-    deprecated,
-    reason = "the other provider, aws-lc, is banned in deny.toml"
-)]
-fn ring_provider() -> CryptoProvider {
-    ring::default_provider()
-}
-
 impl Default for Protocol {
     fn default() -> Self {
         Self {
-            provider: Arc::new(ring_provider()),
+            provider: Arc::new(aws_lc_rs::default_provider()),
             versions: &VERSIONS,
         }
     }
@@ -50,7 +42,7 @@ impl Protocol {
             let why = "the minimum TLS version is higher than the maximum";
             return Err(Error::Protocol(why.to_owned()));
         }
-        let mut provider = ring_provider();
+        let mut provider = aws_lc_rs::default_provider();
         if !cipher_suites.is_empty() {
             retain_listed(&mut provider.cipher_suites, cipher_suites)?;
         }
@@ -115,7 +107,7 @@ fn name_of(suite: &SupportedCipherSuite) -> String {
 }
 
 fn suite_error(what: &str) -> Error {
-    let names: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(name_of).collect();
+    let names: Vec<_> = aws_lc_rs::ALL_CIPHER_SUITES.iter().map(name_of).collect();
     Error::Protocol(format!("{what}; choose from {}", names.join(", ")))
 }
 

@@ -1,4 +1,4 @@
-//! Names what ring or webpki lack to use a certificate. Each text is the end of a sentence about it.
+//! Names what AWS-LC or webpki lack to use a certificate. Each text is the end of a sentence about it.
 
 use x509_parser::parse_x509_certificate;
 use x509_parser::public_key::{PublicKey, RSAPublicKey};
@@ -6,21 +6,20 @@ use x509_parser::public_key::{PublicKey, RSAPublicKey};
 const RSA: &str = "1.2.840.113549.1.1.1";
 const ECDSA: &str = "1.2.840.10045.2.1";
 const ED25519: &str = "1.3.101.112";
-/// P-256 and P-384.
-const CURVES: [&str; 2] = ["1.2.840.10045.3.1.7", "1.3.132.0.34"];
+/// P-256, P-384 and P-521.
+const CURVES: [&str; 3] = ["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"];
 /// The first byte of a point that has both coordinates.
 const UNCOMPRESSED: u8 = 4;
 /// How much of an object identifier is printed. Strangers choose those in their certificates.
 const ID_CHARS_MAX: usize = 64;
 
-/// Algorithms that are in use and that ring lacks, by their object identifiers.
-const KEY_NAMES: [(&str, &str); 6] = [
+/// Algorithms that are in use and that rustls lacks, by their object identifiers.
+const KEY_NAMES: [(&str, &str); 5] = [
     ("1.2.840.10040.4.1", "DSA"),
     ("1.2.840.113549.1.1.10", "RSA-PSS"),
     ("1.3.101.113", "Ed448"),
     ("1.3.132.0.10", "ECDSA secp256k1"),
     ("1.3.132.0.33", "ECDSA P-224"),
-    ("1.3.132.0.35", "ECDSA P-521"),
 ];
 const SIGNATURE_NAMES: [(&str, &str); 5] = [
     ("1.2.840.10045.4.1", "ECDSA and SHA-1"),
@@ -41,20 +40,13 @@ const KNOWN_EXTENSIONS: [&str; 7] = [
     "2.5.29.37",
 ];
 
-/// ring verifies with more sizes of RSA keys than it signs with.
-#[derive(Clone, Copy)]
-pub(crate) enum KeyUse {
-    Signing,
-    Verifying,
-}
-
 /// Returns why the key of a certificate can't be used, if it can't.
-pub(crate) fn key(der: &[u8], usage: KeyUse) -> Option<String> {
+pub(crate) fn key(der: &[u8]) -> Option<String> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let public = certificate.public_key();
     let mut id = public.algorithm.algorithm.to_id_string();
     match (id.as_str(), public.parsed()) {
-        (RSA, Ok(PublicKey::RSA(key))) => return rsa_key(&key, usage),
+        (RSA, Ok(PublicKey::RSA(key))) => return rsa_key(&key),
         (ED25519, _) => return None,
         (ECDSA, Ok(PublicKey::EC(point))) => {
             let curve = public.algorithm.parameters.as_ref();
@@ -70,27 +62,16 @@ pub(crate) fn key(der: &[u8], usage: KeyUse) -> Option<String> {
         _ => {}
     }
     Some(format!(
-        "has a key of the unsupported type {:.ID_CHARS_MAX$}; use RSA, ECDSA P-256, ECDSA P-384 or Ed25519",
+        "has a key of the unsupported type {:.ID_CHARS_MAX$}; use RSA, ECDSA P-256, P-384 or P-521, or Ed25519",
         name_of(&id, &KEY_NAMES).unwrap_or(&id)
     ))
 }
 
-fn rsa_key(key: &RSAPublicKey<'_>, usage: KeyUse) -> Option<String> {
+fn rsa_key(key: &RSAPublicKey<'_>) -> Option<String> {
     let first = key.modulus.iter().position(|byte| *byte != 0)?;
     let bits = 8 * (key.modulus.len() - first) - key.modulus[first].leading_zeros() as usize;
-    // ring rounds the length up to whole bytes.
-    let (is_supported, sizes) = match (usage, bits.next_multiple_of(8)) {
-        (KeyUse::Signing, bits) => ([2048, 3072, 4096].contains(&bits), "2048, 3072 or 4096"),
-        (KeyUse::Verifying, bits) => ((2048..=8192).contains(&bits), "2048 to 8192"),
-    };
-    if !is_supported {
-        return Some(format!(
-            "has an RSA key of {bits} bits; use one of {sizes} bits"
-        ));
-    }
-    let exponent = key.try_exponent().ok()?;
-    (matches!(usage, KeyUse::Signing) && exponent < 65_537)
-        .then(|| format!("has an RSA key with the exponent {exponent}; use one with 65537"))
+    (!(2048..=8192).contains(&bits))
+        .then(|| format!("has an RSA key of {bits} bits; use one of 2048 to 8192 bits"))
 }
 
 /// Returns why the signature on a certificate can't be verified, if its algorithm is the reason.

@@ -18,7 +18,7 @@ use crate::credentials::Credentials;
 use crate::error::HandshakeError;
 use crate::path;
 use crate::settings::{Settings, Trust};
-use crate::unsupported::{self, KeyUse};
+use crate::unsupported;
 
 /// The most certificates that may follow the own one in a handshake. The search for a path to a CA takes time
 /// that grows exponentially with their number, and strangers can send any.
@@ -69,7 +69,7 @@ impl Remote {
 
     fn check(&self, settings: &Settings) -> Result<(), Refusal> {
         let credentials = &self.0.credentials;
-        if let Some(why) = unsupported::key(&self.0.chain.encoded[0], KeyUse::Verifying) {
+        if let Some(why) = unsupported::key(&self.0.chain.encoded[0]) {
             return Err((CertificateError::BadSignature.into(), why));
         }
         if let Trust::Anyone = settings.trust {
@@ -144,7 +144,7 @@ impl Remote {
         let configured = configured.flat_map(|all| all.encoded.iter().zip(&all.described));
         let mut named = configured.filter(|(_, ca)| chain.names_issuer(ca));
         let of_root = named.find_map(|(der, ca)| {
-            let why = unsupported::key(der, KeyUse::Verifying)?;
+            let why = unsupported::key(der)?;
             Some(format!("depends on {ca}, which {why}"))
         });
         // A CA's key decides about the algorithm of its signatures, so the search begins at the top.
@@ -153,7 +153,7 @@ impl Remote {
             links.find_map(|(index, (der, link))| {
                 // Nobody verifies the signature of a root.
                 let is_root = index > 0 && link.issuer == link.common_name;
-                let why = unsupported::key(der, KeyUse::Verifying)
+                let why = unsupported::key(der)
                     .or_else(|| unsupported::extension(der))
                     .or_else(|| unsupported::signature(der).filter(|_| !is_root))?;
                 Some(match index {

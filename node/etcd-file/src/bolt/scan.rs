@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::{Buf, Bytes};
-use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use super::PAGE_HEADER_BYTES;
 use super::read::{LEAF_BYTES_MAX, Node};

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use ring::rand::SystemRandom;
-use ring::signature::{
+use aws_lc_rs::signature::{
     EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
 };
 use x509_parser::pem::Pem;
@@ -15,7 +14,7 @@ const ECDSA: &str = "1.2.840.10045.2.1";
 const ED25519: &str = "1.3.101.112";
 pub(super) const P256: &str = "1.2.840.10045.3.1.7";
 pub(super) const P384: &str = "1.3.132.0.34";
-/// The lengths of the RSA moduli that ring verifies with: 2048 to 8192 bits.
+/// The lengths of the RSA moduli that AWS-LC verifies with: 2048 to 8192 bits.
 const MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 
 pub(super) enum Private {
@@ -34,9 +33,8 @@ pub(super) enum Family {
 }
 
 impl Family {
-    pub(super) fn describe(self, is_signing: bool) -> &'static str {
+    pub(super) fn describe(self) -> &'static str {
         match self {
-            Self::Rsa(_) if is_signing => "an RSA key of 2048, 3072 or 4096 bits",
             Self::Rsa(_) => "an RSA key of 2048 to 8192 bits",
             Self::Ecdsa(_, P256) => "an ECDSA key on the curve P-256",
             Self::Ecdsa(..) => "an ECDSA key on the curve P-384",
@@ -85,7 +83,7 @@ pub(super) fn read_pem(option: &str, path: &Path, labels: &[&str]) -> Result<Vec
     Ok(block.contents)
 }
 
-/// Returns a public key as ring takes it, from a certificate, from X.509's form of keys, or from PKCS #1.
+/// Returns a public key as AWS-LC takes it, from a certificate, from X.509's form of keys, or from PKCS #1.
 pub(super) fn public_key(der: &[u8], family: Family) -> Option<Vec<u8>> {
     let certificate = x509_parser::parse_x509_certificate(der).ok();
     let info = certificate.map(|(_, certificate)| certificate.tbs_certificate.subject_pki);
@@ -103,7 +101,7 @@ pub(super) fn public_key(der: &[u8], family: Family) -> Option<Vec<u8>> {
         Family::Rsa(_) => {
             kind == RSA && MODULUS_BYTES.contains(&integer(items(&key)?.first()?)?.len())
         }
-        // ring reads only points with both coordinates.
+        // The public half of a private key, with which it is compared, has both coordinates.
         Family::Ecdsa(_, curve) => kind == curve && key.first() == Some(&4),
         Family::Ed25519 => kind == ED25519,
     };
@@ -111,58 +109,31 @@ pub(super) fn public_key(der: &[u8], family: Family) -> Option<Vec<u8>> {
 }
 
 /// Reads PKCS #8, PKCS #1 or SEC 1. The content decides, since some tools write the label of another format.
-pub(super) fn private_key(der: &[u8], family: Family, public: Option<&[u8]>) -> Option<Private> {
+pub(super) fn private_key(der: &[u8], family: Family) -> Option<Private> {
     match family {
         Family::Rsa(padding) => {
             let key = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der));
             Some(Private::Rsa(key.ok()?, padding))
         }
-        Family::Ecdsa(algorithm, _) => ecdsa_key(der, algorithm, public).map(Private::Ecdsa),
-        Family::Ed25519 => Ed25519KeyPair::from_pkcs8_maybe_unchecked(der)
+        Family::Ecdsa(algorithm, _) => EcdsaKeyPair::from_private_key_der(algorithm, der)
             .ok()
-            .map(Private::Ed25519),
+            .map(Private::Ecdsa),
+        Family::Ed25519 => Ed25519KeyPair::from_pkcs8(der).ok().map(Private::Ed25519),
     }
-}
-
-/// ring needs the public half, which Java leaves out of a key's file. `public` stands in then.
-fn ecdsa_key(
-    der: &[u8],
-    algorithm: &'static EcdsaSigningAlgorithm,
-    public: Option<&[u8]>,
-) -> Option<EcdsaKeyPair> {
-    let mut fields = items(der)?;
-    // PKCS #8 has the key of SEC 1 as its third field.
-    if let Some(sec1) = fields.get(2).and_then(|field| octets(field)) {
-        fields = items(&sec1)?;
-    }
-    let own = yasna::parse_der(fields.last()?, |field| {
-        field.read_tagged(yasna::Tag::context(1), |bits| bits.read_bitvec_bytes())
-    });
-    let point = own.as_ref().ok().map(|(point, _)| &point[..]).or(public)?;
-    // Some tools drop leading zeros, and others add one.
-    let secret = without_leading_zeros(octets(fields.get(1)?)?);
-    let secret = [
-        vec![0; (point.len() / 2).checked_sub(secret.len())?],
-        secret,
-    ]
-    .concat();
-    EcdsaKeyPair::from_private_key_and_public_key(algorithm, &secret, point, &SystemRandom::new())
-        .ok()
 }
 
 fn items(der: &[u8]) -> Option<Vec<Vec<u8>>> {
     yasna::parse_der(der, |all| all.collect_sequence_of(|item| item.read_der())).ok()
 }
 
-fn octets(der: &[u8]) -> Option<Vec<u8>> {
-    yasna::parse_der(der, |string| string.read_bytes()).ok()
-}
-
 fn integer(der: &[u8]) -> Option<Vec<u8>> {
     let number = yasna::parse_der(der, |number| number.read_tagged_der()).ok()?;
-    Some(without_leading_zeros(number.value().to_vec()))
-}
-
-fn without_leading_zeros(number: Vec<u8>) -> Vec<u8> {
-    number.into_iter().skip_while(|byte| *byte == 0).collect()
+    Some(
+        number
+            .value()
+            .iter()
+            .copied()
+            .skip_while(|byte| *byte == 0)
+            .collect(),
+    )
 }

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
 use raftery_config::{AuthConfig, JwtConfig, TokenKind};
-use ring::hmac;
-use ring::rand::SystemRandom;
-use ring::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
 
 use super::key_files::{Family, P256, P384, Private, private_key, public_key, read, read_pem};
 
@@ -58,7 +58,7 @@ impl JwtKeys {
         let random = SystemRandom::new();
         Some(match private {
             Private::Rsa(key, padding) => {
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(*padding, &random, content, &mut signature).ok()?;
                 signature
             }
@@ -134,19 +134,19 @@ fn load_pair(
     verifying: &'static dyn VerificationAlgorithm,
 ) -> Result<Keys, String> {
     let method = &config.sign_method;
-    let unfit = |option, path: &Path, is_signing| {
-        let (path, needed) = (path.display(), family.describe(is_signing));
+    let unfit = |option, path: &Path| {
+        let (path, needed) = (path.display(), family.describe());
         format!("{option} {path} doesn't fit {method}, which needs {needed}")
     };
     let given = config.public_key.as_deref().map(|path| {
         let der = read_pem("pub-key", path, &["PUBLIC KEY", "CERTIFICATE"])?;
-        public_key(&der, family).ok_or_else(|| unfit("pub-key", path, false))
+        public_key(&der, family).ok_or_else(|| unfit("pub-key", path))
     });
     let given = given.transpose()?;
     let private = config.private_key.as_deref().map(|path| {
         let der = read_pem("priv-key", path, &["PRIVATE KEY"])?;
-        let key = private_key(&der, family, given.as_deref());
-        let key = key.ok_or_else(|| unfit("priv-key", path, true))?;
+        let key = private_key(&der, family);
+        let key = key.ok_or_else(|| unfit("priv-key", path))?;
         if given.as_ref().is_some_and(|given| given != key.public_half()) {
             return Err(format!(
                 "priv-key {} doesn't match pub-key; name the two halves of one key, or only priv-key",

@@ -83,11 +83,6 @@ async fn forward_until(
 /// Writes objects of this size, whose names begin like this.
 async fn fill(server: &S3Server, start: &str, count: usize, bytes: usize) -> Result<()> {
     // It fails only if it was done before.
-    #[expect(
-        deprecated,
-        reason = "the other provider, aws-lc, is banned in deny.toml"
-    )]
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(BUCKET)
         .with_allow_http(true);
