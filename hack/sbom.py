@@ -12,13 +12,12 @@ import platform
 import re
 import subprocess
 import sys
+import tomllib
 import zlib
 from collections import defaultdict
 from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import quote
-
-import tomllib
 
 ROOT = Path(__file__).resolve().parents[1]
 # The package of each program.

@@ -4,6 +4,7 @@ import argparse
 import json
 import shlex
 import sys
+import tomllib
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -13,7 +14,6 @@ from typing import NoReturn
 
 import soak_claims
 import soak_record
-import tomllib
 from soak_record import Result
 
 ROOT = Path(__file__).parent.parent

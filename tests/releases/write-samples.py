@@ -21,7 +21,7 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 NODE, ETCDCTL, OUTPUT = sys.argv[1], sys.argv[2], Path(sys.argv[3])
@@ -490,7 +490,7 @@ def moments_now(member: Member) -> list[dict[str, object]]:
         "users": {it: member.ctl("user", "get", it)["roles"] for it in member.ctl("user", "list")["users"]},
     }
     revision = answer["header"]["revision"]
-    options = [f"--revision={revision}", f"--time={datetime.now(timezone.utc).isoformat()}"]
+    options = [f"--revision={revision}", f"--time={datetime.now(UTC).isoformat()}"]
     return [{"option": it, "revision": revision, "state": state} for it in options]
 
 

@@ -80,7 +80,10 @@ impl Remote {
                 (Box::new(store), signer)
             }
             Cloud::Google => {
-                let store = configured!(GoogleCloudStorageBuilder).build()?;
+                // Batches need Google's JSON API. All else uses the XML API, which compatible services also have.
+                let store = configured!(GoogleCloudStorageBuilder)
+                    .with_disable_bulk_delete(true)
+                    .build()?;
                 let signer = Signer::Google(store.credentials().clone());
                 (Box::new(store), signer)
             }
@@ -193,15 +196,18 @@ impl Store for Remote {
             .get_opts(&key, GetOptions::new().with_range(range))
             .await?;
         let (range, tag) = (first.range.clone(), first.meta.e_tag.clone());
-        let mut all = Vec::from(first.bytes().await?);
-        // After a broken connection, the transport returns what has arrived.
+        // After a broken connection, the transport returns what has arrived. `GetResult::bytes` would refuse that.
+        let arrived = async |answer: object_store::GetResult| {
+            answer.into_stream().map_ok(Vec::from).try_concat().await
+        };
+        let mut all = arrived(first).await?;
         while let rest = (range.start + all.len() as u64..range.end)
             && !rest.is_empty()
         {
             let options = GetOptions::new()
                 .with_range(Some(rest))
                 .with_if_match(tag.clone());
-            let more = self.store.get_opts(&key, options).await?.bytes().await?;
+            let more = arrived(self.store.get_opts(&key, options).await?).await?;
             if more.is_empty() {
                 return Err(Cause::Unavailable.because("the object storage sent only a part of it"));
             }

@@ -405,7 +405,7 @@ fn a_token_is_worthless_for_a_namesake_in_another_history() {
 
 #[test]
 fn key_files_work_as_editors_save_them() {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let forms: [fn(&str) -> String; 4] = [
         |pem| format!("\u{feff}{}", pem.replace('\n', "\r\n")),
         |pem| pem.trim_end().to_owned(),
@@ -424,7 +424,8 @@ fn key_files_work_as_editors_save_them() {
 
 #[test]
 fn an_unusable_key_is_explained() {
-    let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let [key, other] =
+        [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let (public, private, other) = (
         key.public_key_pem(),
         key.serialize_pem(),

@@ -78,7 +78,7 @@ impl Authority {
     /// # Errors
     /// If a host is no DNS name or IP address.
     pub fn issue(&self, profile: &Profile) -> Result<Issued, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(Issued {
             certificate: self.certify(&key, profile)?,
             key: key.serialize_pem(),
@@ -194,7 +194,7 @@ impl SigningRequest {
     /// # Errors
     /// If the system provides no random numbers.
     pub fn generate() -> Result<Self, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let request = CertificateParams::default().serialize_request(&key)?;
         Ok(Self {
             request: request.pem()?,
@@ -220,7 +220,7 @@ fn params(
 }
 
 fn self_signed(params: &CertificateParams) -> Result<Issued, Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(Issued {
         certificate: params.self_signed(&key)?.pem(),
         key: key.serialize_pem(),

@@ -338,6 +338,6 @@ async fn the_rarer_keys_that_go_accepts_work() {
         "RSA -pkeyopt rsa_keygen_pubexp:3",
     ] {
         files.issue_with("a", key, "wide", HOST, "-sha512");
-        files.connect("a", "a", "wide").await.unwrap();
+        files.connect("a", "server", "wide").await.unwrap();
     }
 }

@@ -377,3 +377,13 @@ fn an_own_certificate_needs_one_of_the_trusted_cas() {
         );
     }
 }
+
+#[test]
+fn generated_keys_are_on_the_curve_p256() {
+    let (authority, profile) = (authority(), profile("a", "localhost"));
+    let (issued, own) = (authority.issue(&profile), Issued::self_signed(&profile));
+    for pem in [authority.pem(), &issued.unwrap(), &own.unwrap()] {
+        let key = rcgen::KeyPair::from_pem(&pem.key).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+}

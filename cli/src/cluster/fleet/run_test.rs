@@ -152,12 +152,15 @@ fn a_queued_cluster_waits_while_another_one_advances() {
 
 #[test]
 fn a_cluster_that_awaits_its_window_neither_fails_nor_delays_the_others() {
-    let args = upgrade("--to 0.10.0 --max-concurrent 1");
+    let args = upgrade("--to 0.10.0");
     let waiting = "Ready=False/WaitingForWindow";
     let scheduled = format!("spec/version=0.10.0 {waiting}");
-    let look: &[&str] = &[&scheduled, waiting, ""];
+    let look: &[&str] = &[&scheduled, waiting, "", "", ""];
     let outcome = after(Change::Upgrade(&args), &[look; 4]);
-    assert_eq!(outcome, (vec![Scheduled, Due, Due], "1".to_owned()));
+    assert_eq!(
+        outcome,
+        (vec![Scheduled, Due, Due, Due, Due], "123".to_owned())
+    );
     let unseen = format!("{scheduled} metadata/generation=2");
     assert_eq!(after(Change::Upgrade(&args), &[&[&unseen]]).0, [UnderWay]);
 }

@@ -155,20 +155,24 @@ impl<'a> Reader<'a> {
         loop {
             self.skip(|byte| byte >= b' ' && byte != b'"' && byte != b'\\');
             if !self.take(|byte| byte == b'\\') {
-                return self.expect(|byte| byte == b'"', "in string literal");
+                return self.expect(|byte| byte == b'"', "in string");
             }
-            if self.take(|byte| byte == b'u') {
-                for _ in 0..4 {
-                    self.expect(
-                        |byte| byte.is_ascii_hexdigit(),
-                        "in \\u hexadecimal character escape",
-                    )?;
-                }
-            } else {
-                self.expect(
-                    |byte| b"\"\\/bfnrt".contains(&byte),
-                    "in string escape code",
-                )?;
+            let start = self.at - 1;
+            let (is_valid, length) = match self.take(|byte| byte == b'u') {
+                true => (
+                    (0..4).all(|_| self.take(|byte| byte.is_ascii_hexdigit())),
+                    6,
+                ),
+                false => (self.take(|byte| b"\"\\/bfnrt".contains(&byte)), 2),
+            };
+            if !is_valid {
+                return Err(match self.document.get(start..start + length) {
+                    None => BadJson("unexpected EOF".to_owned()),
+                    Some(escape) => BadJson(format!(
+                        "invalid escape sequence `{}` in string",
+                        String::from_utf8_lossy(escape)
+                    )),
+                });
             }
         }
     }
@@ -176,20 +180,20 @@ impl<'a> Reader<'a> {
     fn number(&mut self) -> Result<(), BadJson> {
         self.take(|byte| byte == b'-');
         if !self.take(|byte| byte == b'0') {
-            self.digits("in numeric literal")?;
+            self.digits()?;
         }
         if self.take(|byte| byte == b'.') {
-            self.digits("after decimal point in numeric literal")?;
+            self.digits()?;
         }
         if self.take(|byte| matches!(byte, b'e' | b'E')) {
             self.take(|byte| matches!(byte, b'+' | b'-'));
-            self.digits("in exponent of numeric literal")?;
+            self.digits()?;
         }
         Ok(())
     }
 
-    fn digits(&mut self, context: &str) -> Result<(), BadJson> {
-        self.expect(|byte| byte.is_ascii_digit(), context)?;
+    fn digits(&mut self) -> Result<(), BadJson> {
+        self.expect(|byte| byte.is_ascii_digit(), "in numeric literal")?;
         self.skip(|byte| byte.is_ascii_digit());
         Ok(())
     }
@@ -239,7 +243,10 @@ impl<'a> Reader<'a> {
     fn unexpected(&self, context: &str) -> BadJson {
         let shown = match self.peek() {
             None => return BadJson("unexpected EOF".to_owned()),
-            Some(byte @ (b'"' | 0xa1..)) => char::from(byte).to_string(),
+            Some(b'"') => "\"".to_owned(),
+            Some(_) if self.document[self.at..].starts_with("\u{feff}".as_bytes()) => {
+                "\\ufeff".to_owned()
+            }
             Some(byte) => byte.escape_ascii().to_string(),
         };
         BadJson(format!("invalid character '{shown}' {context}"))

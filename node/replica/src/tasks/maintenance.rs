@@ -24,6 +24,7 @@ use raftery_raft::LogId;
 use raftery_state::{StateError, log_id};
 use tracing::{debug, warn};
 
+use super::pace::SYNC_PERIOD;
 use super::scans::Scans;
 use super::space::Reclaimer;
 use crate::data::reserve::release_last_reserve;
@@ -32,9 +33,6 @@ use crate::events::EventSender;
 use crate::metrics::{Counter, Gauge, Histogram, Metrics};
 use crate::shared_status::SharedStatus;
 
-/// How often the store is synced. Until then, applied entries are only durable in the Raft log. A longer
-/// period means more memory, and more entries to replay after a restart.
-pub(super) const SYNC_PERIOD: Duration = Duration::from_millis(250);
 /// The log's writes queue behind a sync. So under heavy writes the store is synced after about so many bytes,
 const SYNC_BYTES: u64 = 1 << 20;
 /// but no more often than this.

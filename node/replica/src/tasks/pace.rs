@@ -3,6 +3,9 @@
 
 use std::time::{Duration, Instant};
 
+/// How often the store is synced. Until then, applied entries are only durable in the Raft log. A longer
+/// period means more memory, and more entries to replay after a restart.
+pub(super) const SYNC_PERIOD: Duration = Duration::from_millis(250);
 /// An idle member with more excess than this works at full speed.
 const PACED_EXCESS_SEGMENTS_MAX: u64 = 3;
 /// A disk with less room is short of space.

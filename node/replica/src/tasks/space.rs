@@ -7,8 +7,7 @@ use raftery_raft::MemberId;
 use raftery_state::{SpaceWork, StateError, unless_damaged};
 use raftery_store::{Rewrite, RewriteNeeds, StoreOptions};
 
-use super::maintenance::SYNC_PERIOD;
-use super::pace::{Facts, Pace, Pacer};
+use super::pace::{Facts, Pace, Pacer, SYNC_PERIOD};
 use crate::clock;
 use crate::data::state_lock::{State, StateLock};
 use crate::shared_status::SharedStatus;

@@ -83,6 +83,7 @@ async fn forward_until(
 /// Writes objects of this size, whose names begin like this.
 async fn fill(server: &S3Server, start: &str, count: usize, bytes: usize) -> Result<()> {
     // It fails only if it was done before.
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(BUCKET)
         .with_allow_http(true);
