@@ -51,8 +51,9 @@ defects() {
 
 nextest_config() { table nextest | diff .config/nextest.toml - || die ".config/nextest.toml is out of date; run: make fix"; }
 
-# Cargo locks its target directory, so clippy has its own, in which it doesn't block builds.
-clippy() { CARGO_TARGET_DIR=$CARGO_TARGET_DIR/clippy hack/idle.sh cargo clippy --locked --workspace "$@" -- -D warnings; }
+# Cargo locks its target directory, so clippy has its own, in which it doesn't block builds. It runs no C code, so
+# none is optimised.
+clippy() { CFLAGS=-O0 CARGO_TARGET_DIR=$CARGO_TARGET_DIR/clippy hack/idle.sh cargo clippy --locked --workspace "$@" -- -D warnings; }
 
 hack/preflight.sh build
 step "finding or installing Go, protoc and Python" provide go protoc python

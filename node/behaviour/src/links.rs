@@ -33,6 +33,8 @@ const CLEAN_LATE_MAX: usize = 2;
 const HISTORY_WINDOWS: usize = 40;
 /// If the leader's own links are in doubt, the other followers must miss a follower in so many windows in a row.
 const DOUBT_WINDOWS: usize = 4;
+/// A follower that acknowledges entries in so many windows, and stays far behind, lacks more than a lost packet.
+const BACKLOG_WINDOWS: usize = 3;
 /// The link between two followers is down after this time without an answer to a ping.
 const DOWN_MS: u64 = 3_000;
 
@@ -93,6 +95,8 @@ pub(crate) struct Links {
     vouched: BTreeSet<MemberId>,
     missed: BTreeSet<MemberId>,
     missed_windows: BTreeMap<MemberId, usize>,
+    /// The windows in which each follower has acknowledged entries since it fell far behind.
+    backlog_windows: BTreeMap<MemberId, usize>,
     /// The followers with which the leader has no contact, although another follower reaches them.
     cut: BTreeSet<MemberId>,
     /// The members that are at fault for a loss of packets.
@@ -179,7 +183,16 @@ impl Links {
     }
 
     /// Takes the points out of the verdicts on a follower that its link to the leader may have caused.
-    pub(crate) fn excuse(&self, id: MemberId, verdicts: &mut Vec<Verdict>) {
+    pub(crate) fn excuse(&mut self, follower: &Observation, verdicts: &mut Vec<Verdict>) {
+        let id = follower.member;
+        let is_behind =
+            |it: &Verdict| it.member == id && matches!(it.reason, Reason::FarBehind { .. });
+        let earlier = self.backlog_windows.remove(&id).unwrap_or(0);
+        let backlog = earlier + usize::from(follower.appends.is_some());
+        if verdicts.iter().any(is_behind) {
+            self.backlog_windows.insert(id, backlog);
+        }
+        let has_backlog = self.backlog_windows.get(&id) >= Some(&BACKLOG_WINDOWS);
         let (is_vouched, is_missed) = (self.vouched.contains(&id), self.missed.contains(&id));
         let is_cut = self.cut.contains(&id);
         let is_troubled = !is_missed && self.are_own_links_troubled();
@@ -193,7 +206,7 @@ impl Links {
                 !is_cut
             }
             Reason::SlowAcknowledgements { .. } | Reason::FarBehind { .. } => {
-                !(is_troubled || is_cut)
+                !(is_troubled && !has_backlog || is_cut)
             }
             _ => true,
         });
@@ -353,4 +366,51 @@ fn link(from: &Observation, to: MemberId) -> Option<&Link> {
 
 fn responds(one: &Observation) -> bool {
     one.is_leader || one.heartbeats_acknowledged > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observation::Percentiles;
+
+    #[test]
+    fn a_loss_at_the_leader_excuses_a_stall_but_no_lasting_backlog() {
+        let (leader, follower) = (MemberId(1), MemberId(2));
+        let mut links = Links::new(leader);
+        links.present = [leader, follower].into();
+        let lost = Sample {
+            late_ends: [true; 2],
+            ..Sample::default()
+        };
+        links
+            .histories
+            .entry((leader, follower))
+            .or_default()
+            .samples
+            .add(lost);
+        let mut is_charged = |is_behind: bool, has_acknowledged: bool| {
+            let times = Percentiles {
+                p50_micros: 1,
+                p95_micros: 1,
+                max_micros: 1,
+            };
+            let seen = Observation {
+                appends: has_acknowledged.then_some(times),
+                ..Observation::blank(follower)
+            };
+            let reason = Reason::FarBehind {
+                lag_ms: 3_000,
+                limit_ms: 2_000,
+            };
+            let mut verdicts =
+                Vec::from_iter(is_behind.then(|| Verdict::new(follower, -4, reason)));
+            links.excuse(&seen, &mut verdicts);
+            !verdicts.is_empty()
+        };
+        let stall = [false, false, true, false, true].map(|it| is_charged(true, it));
+        assert_eq!(stall, [false; 5]);
+        assert!(!is_charged(false, true));
+        let backlog = [true, true, true, false].map(|it| is_charged(true, it));
+        assert_eq!(backlog, [false, false, true, true]);
+    }
 }

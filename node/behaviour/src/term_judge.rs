@@ -85,7 +85,7 @@ impl TermJudge {
         };
         let mut all = judge_with(seen, &allowances, limits, scoring);
         for one in seen.iter().filter(|it| !it.is_leader) {
-            self.links.excuse(one.member, &mut all);
+            self.links.excuse(one, &mut all);
         }
         let judged = (seen.iter()).filter(|it| around.of(it.member).excuse.is_none());
         self.relapses.on_window(&Vec::from_iter(judged), &all);
