@@ -1,5 +1,7 @@
 //! Describes a member, and how it sees the others.
 
+use std::time::Duration;
+
 use raftery_behaviour::Obstacle;
 use raftery_config::VERSION;
 use raftery_proto::insight as pb;
@@ -14,6 +16,9 @@ use crate::journal::unix_ms;
 use crate::server::tls::NodeTls;
 use crate::{process, quarantine};
 
+/// `raftery status` waits 3 s for a member. A later response would look like a fault between the two.
+const CONFIRMATION_TIMEOUT_MAX: Duration = Duration::from_millis(2_500);
+
 /// Answers even if no majority confirms the leader.
 pub(super) async fn describe(
     client: &Client,
@@ -22,7 +27,7 @@ pub(super) async fn describe(
 ) -> Result<pb::MemberResponse, RequestError> {
     let handle = client.handle();
     let confirmed = tokio::time::timeout(
-        handle.view().health_read_timeout(),
+        CONFIRMATION_TIMEOUT_MAX.min(handle.view().health_read_timeout()),
         handle.linearizable_barrier(),
     );
     let has_quorum = handle.has_leader() && matches!(confirmed.await, Ok(Ok(())));
