@@ -45,8 +45,9 @@ type Job = BoxFuture<'static, Result<Option<Bytes>, ()>>;
 /// right secret needs a turn again, although no work.
 pub(crate) struct Worker {
     name: &'static str,
-    threads: u64,
     turn: Arc<Pool>,
+    /// A job that must run alone locks this for writing, and the others for reading.
+    cores: Arc<tokio::sync::RwLock<()>>,
     /// Has a place for each job that waits or runs.
     queue: Option<Arc<Pool>>,
     key: hmac::Key,
@@ -104,7 +105,7 @@ impl Worker {
         let key = [0_u8, 1, 2, 3].map(|part| random.hash_one(part).to_le_bytes());
         Arc::new(Self {
             name,
-            threads,
+            cores: Arc::default(),
             turn: Arc::new(Pool::in_turns(name, threads, metrics)),
             queue,
             key: hmac::Key::new(hmac::HMAC_SHA256, key.as_flattened()),
@@ -171,10 +172,15 @@ impl Worker {
         let (worker, under_way) = (Arc::clone(self), UnderWay(Arc::clone(self), id));
         let job = async move {
             let _held = (place, under_way);
+            let turn = worker.turn.take(caller, 1).await;
+            // This is decided last, because a flood fills the queue before its first job fails.
             let failure = worker.state.lock().last_failure;
             let is_alone = failure.is_some_and(|at| at.elapsed() < SUSPICION_TIME);
-            let threads = if is_alone { worker.threads } else { 1 };
-            let turn = worker.turn.take(caller, threads).await;
+            let cores = Arc::clone(&worker.cores);
+            let turn = match is_alone {
+                true => (turn, Some(cores.write_owned().await), None),
+                false => (turn, None, Some(cores.read_owned().await)),
+            };
             if let Some(result) = worker.state.lock().result_in_turn(id) {
                 return Ok(Some(result));
             }

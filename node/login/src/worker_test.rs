@@ -153,3 +153,26 @@ async fn jobs_run_side_by_side_until_one_fails() {
     drop(first);
     assert_eq!(next.await, Ok(DONE));
 }
+
+#[tokio::test]
+async fn a_job_that_was_waiting_at_a_failure_runs_alone() {
+    let worker = Worker::with_threads("test", 2, None, &Metrics::new());
+    let start = |name: &'static [u8], result: Option<Bytes>| {
+        let (worker, (release, released)) = (Arc::clone(&worker), mpsc::channel::<()>());
+        let work = move || released.recv().err().and(result);
+        let mut job =
+            Box::pin(async move { worker.run(Caller::unique(), &[name], &[], work).await });
+        assert_eq!((&mut job).now_or_never(), None);
+        (job, release)
+    };
+    let (_first, release_first) = start(b"first", DONE);
+    let (wrong, release_wrong) = start(b"wrong", None);
+    let (mut waiting, release_waiting) = start(b"waiting", DONE);
+    drop((release_waiting, release_wrong));
+    assert_eq!(wrong.await, Ok(None));
+
+    let waited = tokio::time::timeout(std::time::Duration::from_millis(200), &mut waiting).await;
+    assert!(waited.is_err());
+    drop(release_first);
+    assert_eq!(waiting.await, Ok(DONE));
+}
