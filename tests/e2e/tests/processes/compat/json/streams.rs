@@ -75,8 +75,10 @@ async fn watches(system: &System) -> Result<Vec<Value>> {
     let from_compacted =
         r#"{"createRequest":{"key":"YQ==","startRevision":2,"filters":["NODELETE"]}}"#;
     let two_documents = format!("{WATCH}\n{{\"cancel_request\":{{}}}}");
+    // On a connection that stays open, etcd discards the unread part of the body when it sends its first message.
+    let head = "POST /v3/watch HTTP/1.1\nConnection: close";
     for body in [from_compacted, &two_documents] {
-        let mut watch = Exchange::post(url, "watch", body).await?;
+        let mut watch = Exchange::send(url, head, body.as_bytes()).await?;
         told.extend([watch.message().await?, watch.message().await?]);
     }
     Ok(told)
