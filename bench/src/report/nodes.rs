@@ -26,6 +26,10 @@ impl Comparison {
     pub(super) fn of(results: &[NodesResult]) -> Self {
         let (full, leases) = (largest(results, Mix::Full), largest(results, Mix::Leases));
         let (shared, faults) = (at_etcds_count(results, &full), with_faults(results));
+        let at_limit = full.first().map(|it| Pair {
+            theirs: None,
+            ..*it
+        });
         let pairs = full.iter().chain(&leases).chain(&shared).chain(&faults);
         let builds = BTreeSet::from_iter(pairs.map(|it| it.ours.commit.as_str()));
         let row = |pair: &Pair<'_>, name: String, figure: Measure| {
@@ -53,6 +57,7 @@ impl Comparison {
         }
         for (pair, when, measures) in [
             (&shared, "", &COSTS[..]),
+            (&at_limit, "", &COMPACTIONS[..]),
             (&faults, " during faults", &FAULTS[..]),
         ] {
             let Some(pair) = pair else { continue };
@@ -94,6 +99,11 @@ const COSTS: [(&str, Measure); 6] = [
     ("p99 of writes", (|it| it.load.write_p99_ms, Unit::Millis)),
     ("Highest watch lag", (|it| it.load.watch_lag_max_ms, Unit::Millis)),
     PAUSE,
+];
+#[rustfmt::skip]
+const COMPACTIONS: [(&str, Measure); 2] = [
+    ("p99 of writes in the 30 s after a compaction", (|it| it.load.write_p99_after_compaction_ms, Unit::Millis)),
+    ("p99 of writes at other times", (|it| it.load.write_p99_at_other_times_ms, Unit::Millis)),
 ];
 #[rustfmt::skip]
 const FAULTS: [(&str, Measure); 2] = [PAUSE, ("Cancelled watches", (|it| it.load.cancelled_watches as f64, Unit::Count))];
@@ -224,13 +234,17 @@ mod tests {
             (System::Etcd, 2000),
         ]
         .map(|(system, nodes)| sample(system, nodes));
+        results[0].load.write_p99_after_compaction_ms = 30.0;
+        results[0].load.write_p99_at_other_times_ms = 20.0;
         results[1].load.failed_requests = 1;
         (results[2].parameters.seconds, results[3].parameters.seconds) = (60.0, 60.0);
         assert_eq!(
             rows(&results),
             [
                 "Nodes sustained (12 min)|8,000|",
-                "Nodes sustained (1 min)|20,000|2,000"
+                "Nodes sustained (1 min)|20,000|2,000",
+                "p99 of writes in the 30 s after a compaction, 8,000 nodes (12 min)|30.0 ms|",
+                "p99 of writes at other times, 8,000 nodes (12 min)|20.0 ms|"
             ]
         );
         results[1].usage.generator_cores = 1.0;
@@ -240,7 +254,7 @@ mod tests {
     #[test]
     fn costs_are_compared_at_the_count_of_etcd() {
         let mut results = vec![sample(System::Raftery, 8000), sample(System::Etcd, 2000)];
-        assert_eq!(rows(&results).len(), 1);
+        assert!(!rows(&results).concat().contains("CPU time"));
         results.push(sample(System::Raftery, 2000));
         assert_eq!(
             rows(&results)[1],

@@ -16,14 +16,14 @@ pub(super) fn by_nodes(results: &[NodesResult]) -> Option<String> {
     let runs = || sustained(results, System::Raftery, Mix::Full);
     let largest = best(runs())?;
     let rows = NODE_COUNTS.map(|nodes| {
-        let measured = best(runs().filter(|it| it.parameters.nodes == nodes));
-        // A busier member batches more, so a distant run is a poor basis.
+        // A short run lacks history. A busier member batches more, so a distant run is a poor basis too.
         let longest = runs().filter(|it| it.parameters.seconds >= largest.parameters.seconds);
         let nearest = longest
             .min_by_key(|it| it.parameters.nodes.abs_diff(nodes))
             .unwrap_or(largest);
+        let measured = Some(nearest).filter(|it| it.parameters.nodes == nodes);
         let mut row = vec![format_with_thousands(nodes.into())];
-        row.extend(needs(measured.unwrap_or(nearest), nodes));
+        row.extend(needs(nearest, nodes));
         row.push(match measured {
             Some(run) => format!("measured, {}", duration(run)),
             None => format!(
@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn missing_counts_are_extrapolated_from_the_nearest_run() {
-        let mut results = [1000, 10_000, 30_000].map(|nodes| sample(System::Raftery, nodes));
+        let mut results = [1000, 10_000, 30_000, 5000].map(|it| sample(System::Raftery, it));
+        results[3].parameters.seconds = 20.0;
         results[0].usage.member_cores = 0.07;
         results[2].load.write_p99_ms = 500.0;
         let table = by_nodes(&results).unwrap();
@@ -133,7 +134,7 @@ mod tests {
         ] {
             assert!(table.contains(row), "{table}");
         }
-        assert_eq!(by_nodes(&results[2..]), None);
+        assert_eq!(by_nodes(&results[2..3]), None);
     }
 
     #[test]
