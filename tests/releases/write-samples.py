@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """write-samples.py NODE ETCDCTL DIRECTORY SAMPLE...: lets a released raftery-node write samples of its data.
 
-The samples are cluster, tombstones, imported, recovered, users, moved, idle, packed, quotas, exported, backup-restored and
-backup-gap. exported needs 0.12.0 or later, the package pymongo, and the path of mongod in RAFTERY_MONGOD.
+The samples are cluster, tombstones, imported, recovered, users, moved, sealed, idle, packed, quotas, exported, repaired,
+backup-restored and backup-gap. exported needs 0.12.0 or later, the package pymongo, and the path of mongod in RAFTERY_MONGOD.
 Several need etcd beside ETCDCTL, or raftery beside NODE. imported and recovered need version 0.5.0 or later, users 0.6.0, moved
-and the backups 0.7.0, idle 0.9.0, packed 0.10.0 and quotas 0.11.0. cluster lasts until the ledger has filled its first block.
-See README.md.
+and the backups 0.7.0, idle 0.9.0, packed 0.10.0, quotas 0.11.0, and sealed and repaired 0.13.0. cluster lasts until the ledger
+has filled its first block. See README.md.
 """
 import base64
 import hashlib
@@ -71,6 +71,11 @@ class Member:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+    def stop(self) -> None:
+        assert self.process
+        self.process.terminate()
+        self.process.wait()
 
     def http(self, path):
         with HTTP.open(self.metrics_url + path, timeout=20) as answer:
@@ -293,6 +298,51 @@ def moved(root: Path, members: list[Member]) -> None:
     leases.append(members[0].grant(3))
     members[0].put([("leased/new", "after the move")], lease=leases[-1])
     pack("moved", root, members, [*questions(members[0], leases), ["member", "list"]])
+
+
+def sealed(root: Path, members: list[Member]) -> None:
+    """The mover is killed after it has stopped etcd. The answers are those of etcd, because the target serves no clients."""
+    with tempfile.TemporaryDirectory() as directory, filled_etcd(Path(directory)) as (etcd, _):
+        reading = ["get", "", "--from-key"]
+        answers = [{"arguments": reading, "output": etcd.ctl(*reading)}]
+        for member in members:
+            member.start(members, "--wait-for-import")
+        time.sleep(8)
+        assert etcd.process
+        ends = [f"--from={etcd.url}", f"--to={','.join(it.url for it in members)}"]
+        switch = f"--switch=kill -KILL {etcd.process.pid} $PPID"
+        assert subprocess.run([RAFTERY, "move", *ends, switch], check=False, stdin=subprocess.DEVNULL).returncode == -9
+    pack("sealed", root, members, [], answers=answers)
+
+
+def repaired(root: Path, members: list[Member]) -> None:
+    """The first member fetches a damaged value from its peers. The last one restarts, and then stops, gracefully."""
+    leases, first, last = import_and_write(members), members[0], members[2]
+
+    def wait_for_verdict(reason: str) -> None:
+        while reason not in json.dumps(first.http("/ledger?from=0&limit=1000")["rows"]):
+            first.put([("awake", "")])
+            time.sleep(1)
+
+    # The members must first agree on a cluster version that repairs.
+    time.sleep(5)
+    first.put([("damaged", "an intact value")])
+    time.sleep(6)
+    (segment,) = (it for it in first.data.glob("store/*/*.log") if b"an intact value" in it.read_bytes())
+    with segment.open("r+b") as file:
+        file.seek(file.read().index(b"an intact value"))
+        file.write(b"a damaged")
+    first.ctl("get", "damaged")
+    wait_for_verdict("values_repaired")
+    while not (first.data / "damage-history").exists():
+        time.sleep(1)
+    last.stop()
+    wait_for_verdict("planned_stop")
+    last.start(members)
+    wait_for_verdict("planned_restart")
+    last.stop()
+    first.compact()
+    pack("repaired", root, members, questions(first, leases))
 
 
 def users(root: Path, members: list[Member]) -> None:
@@ -617,6 +667,8 @@ SAMPLES = {
     "packed": (packed, (29, 30, 31)),
     "quotas": (quotas, (32,)),
     "exported": (exported, (33, 34, 35, 36)),
+    "sealed": (sealed, (37, 38, 39)),
+    "repaired": (repaired, (40, 41, 42)),
     "backup-restored": (backup_restored, (26, 27)),
     "backup-gap": (backup_gap, (28,)),
 }

@@ -225,6 +225,9 @@ fn the_urls_of_the_source_last_as_long_as_their_attempt() {
         }
         assert_eq!(member.take(name(&[])), REFUSED);
         assert_eq!(stored(&member), urls);
+        // No sample of a release has a checkpoint from this short phase.
+        let checkpoint = member.state.cluster.encode().unwrap();
+        assert!(checkpoint.starts_with(b"\x0f\x01\x12http://etcd-1:2379\x0b"));
         member.take(end).unwrap();
         assert!(stored(&member).is_empty());
     }

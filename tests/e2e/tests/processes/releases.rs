@@ -4,6 +4,7 @@ mod first;
 mod ledger;
 mod protections;
 mod upgrade;
+mod version_11;
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
@@ -66,6 +67,8 @@ struct ExpectedAttempt {
 struct Sample {
     cluster: Cluster,
     expected: Expected,
+    /// The cluster version at which an upgraded cluster stays during the trial.
+    version: ClusterVersion,
     /// Peer URLs are part of the data, so only one test on this machine can use them at a time.
     _lock: UnixListener,
 }
@@ -290,9 +293,14 @@ impl Sample {
             node.set("initial-advertise-peer-urls", &member.peer_url);
             node.set("initial-cluster", &members.join(","));
         }
+        let version = match name.starts_with("3616ba1/") {
+            true => ClusterVersion(11),
+            false => WITHOUT_TRIAL,
+        };
         Ok(Self {
             cluster,
             expected,
+            version,
             _lock: lock,
         })
     }
@@ -331,11 +339,11 @@ impl Sample {
 
     /// Checks the sample after a restart at the version that it reaches by default, and at the highest one.
     async fn check_during_and_after_the_trial(&mut self) -> Result<()> {
-        wait_for_default_version(&self.cluster).await?;
+        wait_for_held_version(&self.cluster, self.version).await?;
         self.restart().await?;
         self.check().await?;
-        wait_for_default_version(&self.cluster).await?;
-        if ClusterVersion::HIGHEST > WITHOUT_TRIAL {
+        wait_for_held_version(&self.cluster, self.version).await?;
+        if ClusterVersion::HIGHEST > self.version {
             self.cluster.set("upgrade-delay", "0s");
             self.restart().await?;
             wait_for_version(&self.cluster, ClusterVersion::HIGHEST).await?;
@@ -439,11 +447,11 @@ fn lasting(output: &Value, passing: &[&str]) -> Value {
     }
 }
 
-/// Waits until an upgraded cluster has [`WITHOUT_TRIAL`], and a trial holds any higher version.
-async fn wait_for_default_version(cluster: &Cluster) -> Result<()> {
-    wait_for_version(cluster, WITHOUT_TRIAL).await?;
-    let next = (ClusterVersion::HIGHEST > WITHOUT_TRIAL).then_some(ClusterVersion::HIGHEST.0);
-    crate::versions::wait_for_trial(cluster, WITHOUT_TRIAL.0, next).await
+/// Waits until an upgraded cluster has `version`, and a trial holds any higher one.
+async fn wait_for_held_version(cluster: &Cluster, version: ClusterVersion) -> Result<()> {
+    wait_for_version(cluster, version).await?;
+    let next = (ClusterVersion::HIGHEST > version).then_some(ClusterVersion::HIGHEST.0);
+    crate::versions::wait_for_trial(cluster, version.0, next).await
 }
 
 pub(crate) async fn wait_for_version(cluster: &Cluster, expected: ClusterVersion) -> Result<()> {

@@ -53,6 +53,11 @@ async fn a_backup_of_63ef9bf_with_a_restore_is_continued() -> Outcome {
     Ok(check("63ef9bf/backup-restored").await?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_3616ba1_with_a_restore_is_continued() -> Outcome {
+    Ok(check("3616ba1/backup-restored").await?)
+}
+
 async fn check(sample: &str) -> Result<()> {
     let backup = Backup::in_directory()?;
     let archive = checkout(&format!("tests/releases/{sample}.tar.gz"));

@@ -23,7 +23,16 @@ struct Collection {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_and_the_documents_of_63ef9bf_open_whole() -> Outcome {
-    let mut sample = Sample::unpack("63ef9bf/exported", 3).await?;
+    Ok(check_exported("63ef9bf/exported").await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_and_the_documents_of_3616ba1_open_whole() -> Outcome {
+    Ok(check_exported("3616ba1/exported").await?)
+}
+
+async fn check_exported(name: &str) -> Result<()> {
+    let mut sample = Sample::unpack(name, 3).await?;
     let directory = sample.cluster.directory().to_owned();
     let stored = std::fs::read(directory.join("mongodb.json"))?;
     let stored: BTreeMap<String, Collection> = serde_json::from_slice(&stored)?;

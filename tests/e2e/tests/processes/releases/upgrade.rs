@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    SEGMENT_BYTES, TIMEOUT, check_equal_hashes, wait_for_default_version, wait_for_version,
+    SEGMENT_BYTES, TIMEOUT, WITHOUT_TRIAL, check_equal_hashes, wait_for_held_version,
+    wait_for_version,
 };
 
 const PUTS_PER_SECOND: u32 = 100;
@@ -109,7 +110,7 @@ async fn upgrade_from(release: &str, held: Option<&str>) -> Result<()> {
         replace(&mut cluster, index, executable).await?;
         records.extend(load.stop().await.with_context(|| format!("step {step}"))?);
     }
-    wait_for_default_version(&cluster).await?;
+    wait_for_held_version(&cluster, WITHOUT_TRIAL).await?;
     assert_eq!(client.get("held", None).await?.count(), 1);
 
     // The data is also whole after the trial, and after a start from the files that both builds have written.
