@@ -88,7 +88,10 @@ async fn download(
     file: &mut PartFile,
     progress: &Progress,
 ) -> Result<Download, Failure> {
-    progress.wait("Waiting for the member, which sends one snapshot at a time");
+    progress.wait(match is_named {
+        true => "Waiting for the member, which sends one snapshot at a time",
+        false => "Waiting for the member, which needs a quorum and sends one snapshot at a time",
+    });
     let begin = connection.call(user, async |channel| match is_named {
         true => Download::begin_at_any_age(channel).await,
         false => Download::begin_current(channel).await,

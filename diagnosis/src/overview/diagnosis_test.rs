@@ -224,8 +224,8 @@ fn table() -> Vec<(Fault, &'static str, [&'static str; 3])> {
         (Members(restore_majority),
             "RafteryNoLeader", ["The quorum is lost", "Restored members (m1, m3) vote again", "start m2 with `--force-new-cluster"]),
         (Members(|it| on_m2(it, |it| it.lost_values = 2)), "RafteryStoreDamaged", ["Damaged store on m2", "values: 2", WATCH]),
-        (Members(|it| (it.has_quorum, it.is_waiting_copy, it.awaited_members) = (false, it.id == 1, vec![3])),
-            "RafteryNoLeader", ["A copied volume waits", "until m3 can be reached", "`raftery accept-loss --endpoint 'm1,m2,m3'`"]),
+        (Members(|it| (it.has_quorum, it.is_waiting_copy, it.awaited_members) = (false, it.id == 1, vec![3, 9])),
+            "RafteryNoLeader", ["A copied volume waits", "until m3 and member 0000000000000009 can be reached", "`raftery accept-loss --endpoint 'm1,m2,m3'`"]),
         (Members(|it| (it.has_quorum, it.missing_writes) = (false, Some(MissingWrites { holder: 2, index: 43, is_overwritten: false }))),
             "RafteryWritesMissing", ["writes are missing", "m1 can prove that m2 had stored the committed log entry 43", "--force-new-cluster"]),
         (Members(|it| on_m2(it, |it| it.missing_writes = Some(MissingWrites { holder: 3, index: 43, is_overwritten: true }))),
@@ -311,6 +311,20 @@ fn each_fault_is_named_with_evidence_and_a_command() {
             );
         }
     }
+}
+
+#[test]
+fn the_writes_of_a_running_member_are_not_given_up() {
+    let sightings = sightings(&Status::unavailable(""), 1, |it| {
+        (it.has_quorum, it.is_waiting_copy, it.awaited_members) = (false, it.id == 1, vec![3]);
+        true
+    });
+    let text = sightings.withheld_votes().unwrap().text;
+    assert!(
+        text.contains("m3 can be reached") && !text.contains("accept-loss"),
+        "{text}"
+    );
+    assert_eq!(sightings.members_with_a_loss_to_accept(), []);
 }
 
 #[test]

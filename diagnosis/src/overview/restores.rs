@@ -22,7 +22,7 @@ impl Sightings {
     pub fn members_with_a_loss_to_accept(&self) -> Vec<(String, String)> {
         let mut views = self.members_that_respond();
         views.retain(|it| {
-            it.is_waiting_copy || it.missing_writes.is_some_and(|it| it.is_overwritten)
+            self.awaits_absent_member(it) || it.missing_writes.is_some_and(|it| it.is_overwritten)
         });
         let located = |it: &MemberResponse| Some((own_name(it), self.address(it.id)?.clone()));
         Vec::from_iter(views.into_iter().filter_map(located))
@@ -79,17 +79,30 @@ impl Sightings {
         if awaited.is_empty() {
             awaited.push("the other members".to_owned());
         }
+        let remedy = match copies.iter().any(|it| self.awaits_absent_member(it)) {
+            true => format!(
+                "Start them, or repair the network. Only if their data is permanently lost, run {}, which gives up the \
+                 writes that only they have. Restoring a backup may lose less. Nothing is lost if the volume was moved \
+                 while its member was stopped.",
+                self.accept_loss_command()
+            ),
+            false => "They are running, so repair the network or the peer URLs.".to_owned(),
+        };
         let text = format!(
             "The volume of {} is a copy, which may lack writes that were acknowledged later. A copy does not vote until \
-             {} can be reached. Start them, or repair the network. Only if their data is permanently lost, run {}, which \
-             gives up the writes that only they have. Restoring a backup may lose less. Nothing is lost if the volume was moved \
-             while its member was stopped.",
+             {} can be reached. {remedy}",
             Vec::from_iter(copies.iter().map(|it| own_name(it))).join(" and "),
             awaited.join(" and "),
-            self.accept_loss_command()
         );
         let finding = Finding::new(Level::Bad, "A copied volume waits for newer data", text);
         Some(finding.with_runbook("RafteryNoLeader"))
+    }
+
+    /// Returns true if this is a copy that waits for a member which doesn't respond to clients either.
+    fn awaits_absent_member(&self, view: &MemberResponse) -> bool {
+        let awaited = &view.awaited_members;
+        let all_run = !awaited.is_empty() && awaited.iter().all(|id| self.view(*id).is_some());
+        view.is_waiting_copy && !all_run
     }
 
     fn proof(&self, has: fn(&MissingWrites) -> bool) -> Option<(&MemberResponse, MissingWrites)> {
