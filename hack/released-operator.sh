@@ -32,10 +32,14 @@ fi
 # Cargo links the programs of later releases dynamically. Their images then also get this host's loader and libraries.
 mkdir "$work/files/libraries"
 for library in $(ldd "${names[@]/#/$programs/}" 2> /dev/null | grep -oP '/\S+(?= \(0x)' | sort -u); do
-  install -D "$library" "$work/files/libraries$library"
+  # The loader must stay at its path. Without this host's cache, it finds libraries only by LD_LIBRARY_PATH.
+  case $library in
+    */ld-linux*) install -D "$library" "$work/files/libraries$library" ;;
+    *) install -D "$library" "$work/files/libraries/libraries/${library##*/}" ;;
+  esac
 done
 export DOCKERFILE=$work/Dockerfile
-sed '/^FROM scratch AS /a COPY /libraries /' "$ROOT/Dockerfile" > "$DOCKERFILE"
+sed '/^FROM scratch AS /a COPY /libraries /\nENV LD_LIBRARY_PATH=/libraries' "$ROOT/Dockerfile" > "$DOCKERFILE"
 for stage in node operator; do
   found=$("$programs/raftery-$stage" --version)
   [[ $found == *"$version"* ]] || die "$programs/raftery-$stage is not of version $version: $found"
