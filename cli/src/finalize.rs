@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &UpgradeArgs) -> Result<()> {
     );
     say(&format!(
         "This raises the cluster version of {} from {} to {}, which cannot be undone. Members can then no longer \
-         run a release before {}. At present, they can be rolled back to {}.",
+         run a release before {}. At present, they can be rolled back to {} or later.",
         overview.title,
         versions.cluster_version,
         trial.next_version,

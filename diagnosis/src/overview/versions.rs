@@ -39,7 +39,7 @@ impl Sightings {
             None => format!("The trial does not end by itself. To end it, run {command}."),
         };
         let text = format!(
-            "The members can still be rolled back to {}, and the features of cluster version {} must wait. {end}",
+            "The members can still be rolled back to {} or later, and the features of cluster version {} must wait. {end}",
             versions.oldest_release, trial.next_version
         );
         Some(Finding::new(Level::Plain, "An upgrade is on trial", text))
