@@ -241,7 +241,8 @@ impl Soak {
             );
             Ok(())
         };
-        wait::until("compactions are accepted", TIMEOUT, compacts).await?;
+        let timeout = 2 * self.scale.churn.compact_interval + TIMEOUT;
+        wait::until("compactions are accepted", timeout, compacts).await?;
         self.churn
             .wait_for_writes(WRITES_MIN, TIMEOUT)
             .await
