@@ -157,9 +157,15 @@ impl Sightings {
     /// Returns the sentences that let this member continue alone. `loss` completes the words "which keeps ... and".
     pub(super) fn forced_recovery(&self, view: &MemberResponse, loss: &str) -> String {
         let name = own_name(view);
+        // Their revisions belong to another history, so the survivor's revision says nothing about them.
+        let mut quarantined = self.members_that_respond();
+        quarantined.retain(|it| is_quarantined(it) && it.id != view.id);
+        let others = (quarantined.iter())
+            .map(|it| format!(", and loses the writes that only {} has", own_name(it)));
         let goal = format!(
-            "continue from {name}, which keeps its writes up to revision {} and {loss}",
-            view.revision
+            "continue from {name}, which keeps its writes up to revision {} and {loss}{}",
+            view.revision,
+            String::from_iter(others)
         );
         // A member that doesn't respond may still run behind a network partition.
         // The list of a restored member lacks those that joined later.
@@ -167,8 +173,9 @@ impl Sightings {
         let named = listed.map(|peer| &peer.name).chain([&name]);
         let all = BTreeSet::from_iter(named.filter(|it| !it.is_empty()));
         let mut remedy = Remedy::to(goal).run(self.snapshot_command(view));
-        if let Some(majority) = self.confirmed().filter(|it| it.id != view.id) {
-            remedy = remedy.run(self.snapshot_command(majority));
+        let majority = self.confirmed().filter(|it| it.id != view.id);
+        for other in majority.into_iter().chain(quarantined) {
+            remedy = remedy.run(self.snapshot_command(other));
         }
         let remedy = remedy.stop(all);
         format!(

@@ -56,6 +56,23 @@ fn stopped_members_are_started_before_a_cluster_is_forced() {
 }
 
 #[test]
+fn a_forced_recovery_first_saves_a_quarantined_member() {
+    let seen = cluster(|view| {
+        view.has_quorum = false;
+        if view.id == 1 {
+            view.quarantined = "a proof".to_owned();
+        }
+        view.id != 3
+    });
+    let parts = [
+        "continue from m2",
+        "loses the writes that only m1 has: (1) run",
+        "--member m2`; (2) run `raftery snapshot save 00000000-7.db --member m1`; (3) stop",
+    ];
+    assert_advises(&seen, "The quorum is lost", &parts);
+}
+
+#[test]
 fn a_member_that_is_down_is_started_or_else_replaced() {
     let parts = [
         "(1) start m2.",

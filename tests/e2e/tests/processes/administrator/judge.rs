@@ -101,6 +101,13 @@ pub(super) fn give_up_destroyed_writes(site: &mut Site) {
     });
 }
 
+/// Gives up the writes that only this host has. Unless it rejoins, the administrator does not start it again.
+pub(super) fn give_up_host(site: &mut Site, at: usize, rejoins: bool) {
+    site.hosts[at].keys.clear();
+    site.hosts[at].is_member &= rejoins;
+    give_up_destroyed_writes(site);
+}
+
 /// The writes that only this host has are not lost in silence: a message has warned of them, and saves them.
 pub(super) async fn give_up_saved_writes(site: &mut Site, at: usize, leader: usize) -> Result<()> {
     let (kept, saved) = (site.hosts[leader].read().await?, &site.hosts[at].keys);

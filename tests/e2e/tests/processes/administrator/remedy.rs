@@ -96,6 +96,19 @@ impl Remedy {
         hosts
     }
 
+    /// Returns the indexes of the hosts whose history it abandons, after it has said so and saved a snapshot.
+    pub(super) fn abandoned_hosts(&self, site: &Site) -> Vec<usize> {
+        let is_abandoned = |name: &String| {
+            let stops = |step: &Step| matches!(step, Step::Stop(names) if names.contains(name));
+            self.goal
+                .contains(&format!("loses the writes that only {name} has"))
+                || (self.goal.contains("continue with the history of")
+                    && self.steps.iter().any(stops))
+        };
+        let hosts = (0..site.hosts.len()).filter(|at| is_abandoned(&site.hosts[*at].node.name));
+        Vec::from_iter(hosts.filter(|_| self.runs("snapshot save")))
+    }
+
     pub(super) async fn execute(&self, site: &mut Site, endpoints: &[String]) -> Result<()> {
         for step in &self.steps {
             site.note(&format!("  {step:?}"));

@@ -84,6 +84,9 @@ async fn follow(site: &mut Site, look: &Look, text: &str, remedy: &Remedy) -> Re
             judge::give_up_saved_writes(site, at, leader).await?;
         }
     }
+    for at in remedy.abandoned_hosts(site) {
+        judge::give_up_host(site, at, remedy.forces());
+    }
     let serving = look.responses().filter(|(_, view)| view.has_quorum);
     let mut endpoints = Vec::from_iter(serving.map(|(at, _)| site.hosts[at].node.client_url()));
     if endpoints.is_empty() {
