@@ -1,11 +1,16 @@
 // The Node.js application of the client matrix, with etcd3. record.rs describes its output.
 
 const { existsSync, readFileSync } = require("node:fs");
+const tls = require("node:tls");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Etcd3 } = require("etcd3");
 
 const LEASE_SECONDS = 30;
 const PAUSE_MS = 500;
+
+// grpc-js sends the endpoint's IP address as the server name, which Node.js 26 refuses. The address is still verified.
+const { connect } = tls;
+tls.connect = ({ servername, ...options }, ...more) => connect({ ...options, host: servername }, ...more);
 
 const { ETCDCTL_ENDPOINTS, ETCDCTL_CACERT, ETCDCTL_CERT, ETCDCTL_KEY, MATRIX_WRITES } = process.env;
 const client = new Etcd3({
