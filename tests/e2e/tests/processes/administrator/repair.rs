@@ -187,7 +187,10 @@ fn choose(
                     true => !(has_leader || (is_status && judge::must_elect(site, look))),
                     false => has_leader || !remedy.needs_quorum(),
                 };
-                is_due && fits && !executed.contains(remedy)
+                // A removed member names the peers that it knew, which may have to rejoin first.
+                let is_named = |(at, _): (usize, _)| remedy.runs(&site.hosts[at].node.client_url());
+                let is_reachable = !remedy.runs("--endpoints=") || look.responses().any(is_named);
+                is_due && fits && is_reachable && !executed.contains(remedy)
             };
             if helps {
                 candidates.push((
