@@ -187,10 +187,7 @@ fn choose(
                     true => !(has_leader || (is_status && judge::must_elect(site, look))),
                     false => has_leader || !remedy.needs_quorum(),
                 };
-                // A removed member names the peers that it knew, which may have to rejoin first.
-                let is_named = |(at, _): (usize, _)| remedy.runs(&site.hosts[at].node.client_url());
-                let is_reachable = !remedy.runs("--endpoints=") || look.responses().any(is_named);
-                is_due && fits && is_reachable && !executed.contains(remedy)
+                is_due && fits && !executed.contains(remedy)
             };
             if helps {
                 candidates.push((
@@ -219,7 +216,11 @@ async fn read_messages(site: &Site, look: &Look) -> Result<Vec<Message>> {
             .into_iter()
             .rfind(|it| it.contains(": (1) "))
         {
-            found.push(Message::new(source, text)?);
+            // A host that was removed on purpose names the peers that it knew, which may have been removed too.
+            let is_named = |(at, _): (usize, _)| text.contains(&site.hosts[at].node.client_url());
+            if host.is_member || !text.contains("--endpoints=") || look.responses().any(is_named) {
+                found.push(Message::new(source, text)?);
+            }
         }
     }
     let status = match look.leaders()[..] {
