@@ -216,9 +216,10 @@ async fn read_messages(site: &Site, look: &Look) -> Result<Vec<Message>> {
             .into_iter()
             .rfind(|it| it.contains(": (1) "))
         {
-            // A host that was removed on purpose names the peers that it knew, which may have been removed too.
+            // A host that was removed on purpose names the peers that it knew, which may have left the cluster too.
+            let mut serving = look.responses().filter(|(_, view)| view.has_quorum);
             let is_named = |(at, _): (usize, _)| text.contains(&site.hosts[at].node.client_url());
-            if host.is_member || !text.contains("--endpoints=") || look.responses().any(is_named) {
+            if host.is_member || !text.contains("--endpoints=") || serving.any(is_named) {
                 found.push(Message::new(source, text)?);
             }
         }
