@@ -394,3 +394,29 @@ fn a_history_expires_only_behind_a_verified_one_of_its_cluster() {
     let foreign = catalog(&[(id(1, 0xb), old), (id(2, CLUSTER), verified)]);
     assert_eq!(expired_before(&foreign, 99), []);
 }
+
+#[test]
+fn a_clock_that_was_behind_expires_no_history_early() {
+    const DAY: i64 = 86_400;
+    let (copy, tended) = (FIRST, id(2, CLUSTER));
+    let (wrong, right, later) = (DAY, 366 * DAY, 368 * DAY);
+    let mut all = objects(copy, &format!("base 1 @{wrong}"));
+    let list = format!(
+        "base 5 @{right}, verified 5 5 @{right}, changes 6 6 @{wrong}, changes 7 7 @{later}"
+    );
+    all.extend(objects(tended, &list));
+    let expired_at = |day: i64| {
+        let retention = Retention {
+            period: Duration::from_hours(7 * 24),
+            base_interval: Duration::from_hours(24),
+            unchanged_for: Duration::from_hours(30 * 24),
+        };
+        Catalog::new(all.clone(), Vec::new(), Vec::new(), at(day * DAY)).expired(
+            tended,
+            &Care::default(),
+            retention,
+        )
+    };
+    assert_eq!(expired_at(374), []);
+    assert_eq!(expired_at(376), names(copy, &format!("base 1 @{wrong}")));
+}

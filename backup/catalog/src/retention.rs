@@ -1,6 +1,7 @@
 //! Decides which objects are no longer needed. An object is old only if the process's clock and the store's agree.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -127,7 +128,7 @@ impl Catalog {
 }
 
 /// Data can't be much older than that of earlier revisions. If it seems so, a clock was behind, and it gets the time
-/// of the next revision that is in order.
+/// of the next revision that is in order. The same clock may have dated other histories, which nothing contradicts.
 fn correct_times(own: &mut [History], now: Timestamp) {
     let objects = own.iter_mut().flat_map(|it| &mut it.objects);
     let is_data =
@@ -135,16 +136,31 @@ fn correct_times(own: &mut [History], now: Timestamp) {
     let mut data = Vec::from_iter(objects.filter(|it| is_data(it) && it.stored_at <= now));
     data.sort_by_key(|it| (it.name.kind.revision(), it.stored_at));
     let (mut reached, mut behind) = (Timestamp::MIN, Vec::<&mut Object>::new());
+    let mut in_order = Vec::<&mut Object>::new();
+    let mut wrong_times = BTreeMap::new();
     for object in data {
         if object.stored_at < before(reached, SILENCE_COUNTED_MAX) {
-            object.stored_at = now;
             behind.push(object);
         } else {
             reached = reached.max(object.stored_at);
             let earlier = behind.extract_if(.., |it| {
                 it.name.kind.revision() < object.name.kind.revision()
             });
-            earlier.for_each(|it| it.stored_at = reached);
+            wrong_times.extend(earlier.map(|it| (replace(&mut it.stored_at, reached), reached)));
+            in_order.push(object);
+        }
+    }
+    wrong_times.extend(
+        behind
+            .into_iter()
+            .map(|it| (replace(&mut it.stored_at, now), now)),
+    );
+    for object in in_order {
+        let until = object.stored_at.checked_add(SILENCE_COUNTED_MAX);
+        if let Some((wrong, right)) = wrong_times.range(..=until.unwrap_or(now)).next_back()
+            && *wrong >= before(object.stored_at, SILENCE_COUNTED_MAX)
+        {
+            object.stored_at = object.stored_at.max(*right);
         }
     }
 }

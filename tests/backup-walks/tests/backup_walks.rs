@@ -9,8 +9,8 @@ const EXPECTED: &str = "current,forked,refused,contested,unreadable,killed,upgra
     restored,restored by name,chosen,deleted by a person,a base expired,a base before a gap expired";
 
 /// Later walks that have found a fault. A change of the model may blunt them.
-const PAST_SEEDS: [u64; 9] = [
-    4_041, 8_701, 10_577, 14_749, 36_792, 42_669, 46_976, 78_425, 89_299,
+const PAST_SEEDS: [u64; 10] = [
+    4_041, 8_701, 10_577, 12_321, 14_749, 36_792, 42_669, 46_976, 78_425, 89_299,
 ];
 
 fn variable(name: &str) -> Option<u64> {
