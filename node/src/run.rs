@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use raftery_api::{BootstrapInfo, NodeTls, Port, ServiceRouter, SocketFile};
+use raftery_api::{AcceptLoop, BootstrapInfo, NodeTls, Port, ServiceRouter, SocketFile};
 use raftery_config::{ClusterStart, NodeConfig};
 use raftery_fs::{RealFs, path_error};
 use raftery_login::JwtKeys;
@@ -241,17 +241,18 @@ fn report_move(config: &NodeConfig, moved: &MovedMember) {
 }
 
 /// Ports that are being served.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct ServedPorts {
     /// Dropped before the tasks, which own the sockets.
     socket_files: Vec<SocketFile>,
+    unstarted: Vec<AcceptLoop>,
     tasks: JoinSet<()>,
     stop_signal: CancellationToken,
 }
 
 impl ServedPorts {
     fn add(&mut self, port: &Port<'_, ServiceRouter>, metrics: &Metrics) -> Result<(), RunError> {
-        let files = ServiceRouter::serve(port, metrics, &mut self.tasks, &self.stop_signal)?;
+        let files = ServiceRouter::bind(port, metrics, &mut self.unstarted, &self.stop_signal)?;
         self.socket_files.extend(files);
         Ok(())
     }
@@ -318,6 +319,12 @@ fn serve(
             ..port
         };
         client_port.add(&port, handle.metrics())?;
+    }
+    // No port answers before all are bound, so a client that a probe or the operator sends here is not refused.
+    for ports in [other_ports, client_port] {
+        for accept_loop in ports.unstarted.drain(..) {
+            ports.tasks.spawn(accept_loop);
+        }
     }
     Ok(())
 }

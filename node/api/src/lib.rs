@@ -55,7 +55,7 @@ pub use self::peers::BootstrapInfo;
 use self::peers::PeerService;
 pub use self::router::ServiceRouter;
 pub use self::server::Services;
-pub use self::server::listen::{ListenError, Port, SocketFile};
+pub use self::server::listen::{AcceptLoop, ListenError, Port, SocketFile};
 use self::server::request_body::{RequestMemory, limit_arrival};
 pub use self::server::tls::{NodeTls, PortTls};
 

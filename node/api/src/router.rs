@@ -15,7 +15,6 @@ use raftery_replica::handle::Handle;
 use raftery_replica::memory::ConnectionMemory;
 use raftery_replica::metrics::Metrics;
 use raftery_tls::Remote;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
@@ -23,7 +22,7 @@ use crate::entrance::{Call, Entrance};
 use crate::json::{Gateway, may_call_grpc, refuse_origin};
 use crate::methods::Method;
 use crate::server::Services;
-use crate::server::listen::{ListenError, Port, SocketFile};
+use crate::server::listen::{AcceptLoop, ListenError, Port, SocketFile};
 use crate::unknown_path;
 
 /// The services of one port. All ports use this type, so that the HTTP server is compiled only once.
@@ -82,17 +81,17 @@ impl ServiceRouter {
         services
     }
 
-    /// Calls [`Port::serve`]. This function is not generic, so the HTTP server is compiled and optimised in this crate.
+    /// Calls [`Port::bind`]. This function is not generic, so the HTTP server is compiled and optimised in this crate.
     ///
     /// # Errors
-    /// As for [`Port::serve`].
-    pub fn serve(
+    /// As for [`Port::bind`].
+    pub fn bind(
         port: &Port<'_, Self>,
         metrics: &Metrics,
-        tasks: &mut JoinSet<()>,
+        loops: &mut Vec<AcceptLoop>,
         stop: &CancellationToken,
     ) -> Result<Vec<SocketFile>, ListenError> {
-        port.serve(metrics, tasks, stop)
+        port.bind(metrics, loops, stop)
     }
 }
 

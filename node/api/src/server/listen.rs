@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::join;
+use futures::future::{BoxFuture, join};
 use raftery_config::{ListenAddress, ListenUrl};
 use raftery_replica::memory::MemoryPlan;
 use raftery_replica::metrics::Metrics;
 use raftery_replica::steps::Step;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -48,6 +47,9 @@ pub struct ListenError {
     source: io::Error,
 }
 
+/// Serves one bound socket. Until it is spawned, connections wait in the socket's backlog.
+pub type AcceptLoop = BoxFuture<'static, ()>;
+
 /// A port that is not served yet.
 pub struct Port<'a, S> {
     /// The name of the port in the log and in metrics.
@@ -66,15 +68,15 @@ pub struct Port<'a, S> {
 }
 
 impl<S: Services> Port<'_, S> {
-    /// Binds the sockets of each URL, and serves them until `stop` is cancelled. Returns the files of the
-    /// Unix sockets.
+    /// Binds the sockets of each URL, and adds the loops that serve them until `stop` is cancelled. Returns the files
+    /// of the Unix sockets.
     ///
     /// # Errors
     /// If another process uses an address, or the machine doesn't have it.
-    pub fn serve(
+    pub fn bind(
         &self,
         metrics: &Metrics,
-        tasks: &mut JoinSet<()>,
+        loops: &mut Vec<AcceptLoop>,
         stop: &CancellationToken,
     ) -> Result<Vec<SocketFile>, ListenError> {
         let purpose = self.purpose;
@@ -119,7 +121,7 @@ impl<S: Services> Port<'_, S> {
                     },
                 };
                 let Some(handle) = self.services.client_handle() else {
-                    tasks.spawn(acceptor.accept(socket, None, stop.clone()));
+                    loops.push(acceptor.accept(socket, None, stop.clone()).boxed());
                     continue;
                 };
                 let standby = match &standby {
@@ -128,7 +130,7 @@ impl<S: Services> Port<'_, S> {
                 };
                 let accepting =
                     acceptor.accept_with_standby(socket, Arc::clone(standby), stop.clone());
-                tasks.spawn(accepting.map_err(failed)?);
+                loops.push(accepting.map_err(failed)?.boxed());
             }
         }
         Ok(files)
