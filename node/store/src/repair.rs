@@ -112,22 +112,29 @@ pub(crate) fn read_live<F: Fs>(
         return Ok(Some(bytes));
     }
     bytes.resize(write.record_bytes(key) as usize, 0);
-    let is_intact = |bytes: &[u8]| {
-        Record::decode(bytes).is_some_and(|(record, _)| {
-            record.key == &key[..] && RecordRef::new(&record, write.location) == *write
-        })
-    };
     for read in [F::File::read_at, F::File::read_from_disk_at] {
         match segment.read_with(read, write.location.offset(), &mut bytes) {
             Err(error) if error.is_damage() => continue,
             read => read?,
         }
-        if is_intact(&bytes) {
+        if is_intact(&bytes, live) {
             return Ok(Some(bytes));
         }
     }
-    let patch = segment.patches.read(write.location.offset(), bytes.len());
-    Ok(patch.filter(|it| is_intact(it)))
+    Ok(read_patch(segment, live))
+}
+
+/// Returns the intact copy of a record from the segment's patch file.
+pub(crate) fn read_patch<F: Fs>(segment: &Segment<F>, live: &LiveWrite) -> Option<Vec<u8>> {
+    let bytes = live.write.record_bytes(&live.key) as usize;
+    let patch = segment.patches.read(live.write.location.offset(), bytes);
+    patch.filter(|it| is_intact(it, live))
+}
+
+fn is_intact(bytes: &[u8], LiveWrite { key, write, .. }: &LiveWrite) -> bool {
+    Record::decode(bytes).is_some_and(|(record, _)| {
+        record.key == &key[..] && RecordRef::new(&record, write.location) == *write
+    })
 }
 
 /// Finds the first damaged frame before offset `end`. Returns `None` if there is none, or if a part of the segment

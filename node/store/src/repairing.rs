@@ -8,7 +8,7 @@ use tracing::warn;
 
 use crate::error::StoreIoError;
 use crate::finding;
-use crate::repair::{Phase, Purpose, Repair, find_cut, read_live};
+use crate::repair::{Phase, Purpose, Repair, find_cut, read_live, read_patch};
 use crate::rewrite::{
     CandidateRecord, Liveness, RecordWindow, RewriteNeeds, RewriteProgress, RewriteStage,
 };
@@ -141,6 +141,8 @@ impl<F: Fs> Store<F> {
                     (state.orphan_bytes, state.orphans_until) = (0, 0);
                     state.superseded_from = i64::MAX;
                 } else {
+                    // A peer's copy may have arrived since the record was read.
+                    (repair.lost).retain(|it| read_patch(&state.segment, it).is_none());
                     let known = finding.lost.as_ref().map_or(0, Vec::len);
                     if let Some(first) = repair.lost.first().filter(|_| repair.lost.len() > known) {
                         finding.offset = first.write.location.offset();

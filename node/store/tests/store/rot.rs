@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use raftery_fs::{Fs, FsFile, MemFs};
 use raftery_store::{
-    Blob, ExportVisit, KeyRange, LostValue, NoCopy, RangeOp, ReadError, Salvage, Store,
-    StoreIoError, WriteOp,
+    Blob, ExportVisit, KeyRange, LostValue, NoCopy, RangeOp, ReadError, RewriteNeeds, Salvage,
+    Store, StoreIoError, ValueId, WriteOp,
 };
 
 use crate::common::{Entry, Generator, Node, OPTIONS, create, delete, dir, open, put, reopen};
@@ -551,6 +551,30 @@ fn any_byte_of_a_record_is_repaired() {
         assert_eq!(examine(&mut node), 0);
         assert_eq!(node.state(), peer.state());
     }
+}
+
+#[test]
+fn a_value_that_is_patched_during_an_examination_is_not_lost_again() {
+    let ((fs, mut node), (_, peer)) = (with_two_values(0x11, false), with_two_values(0x11, false));
+    rot(&fs, 0x11);
+    assert_eq!(examine(&mut node), 1);
+    rot(&fs, 0x22);
+    let b = node.store.find_copy(&ValueId {
+        key: "b".into(),
+        revision: 3,
+        ..node.store.lost_values()[0].id()
+    });
+    b.unwrap().read().unwrap_err();
+    while node.store.sweep() {}
+    let mut examination = node.store.next_rewrite().unwrap();
+    while let Some(needs) = examination.step().unwrap() {
+        if matches!(needs, RewriteNeeds::ApplyRewrite) {
+            assert_eq!(fetch(&mut node, &peer).unwrap(), 1);
+        }
+        node.serve(&mut examination, needs).unwrap();
+    }
+    let lost = Vec::from_iter(node.store.lost_values().iter().map(|it| it.id().key));
+    assert_eq!(lost, ["b"]);
 }
 
 #[test]
