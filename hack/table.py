@@ -77,7 +77,7 @@ test-threads = 10
 default-filter = {processes}
 
 [profile.kubernetes]
-test-threads = 5
+test-threads = 4
 # An interrupted run prints no failures at its end.
 failure-output = "immediate-final"
 default-filter = {kubernetes}
