@@ -1,7 +1,6 @@
 #!/bin/bash
 # Checks that the simulator and the walks detect deliberate defects. Prints which check
-# detected each defect. DEFECT=name,name tests only these. `mutants.sh one` tests one defect in an unoptimised simulator,
-# which takes far less time to build. It shows in CI that the simulator can fail.
+# detected each defect. DEFECT=name,name tests only these.
 #
 # The defects are patches in tests/defects. Each run applies them to a new copy of the checkout and
 # builds them all at once. To add a defect, or to renew a patch that no longer applies:
@@ -60,9 +59,4 @@ own_target
 # In a directory of their own, so that no other build uses these artifacts.
 CARGO_TARGET_DIR+=/defects
 # Without --locked, because the patches add dependencies on raftery-defects.
-if [ "${1:-}" = one ]; then
-  CARGO_TARGET_DIR+=-one
-  DEFECT=ElectWithNewHalf RAFTERY_UNOPTIMIZED=1 exec cargo test -p raftery-sim --test mutants -- --nocapture --exact \
-    every_defect_is_found_by_a_property
-fi
 cargo test -p raftery-sim -p raftery-walks -p raftery-backup-walks --test mutants -- --nocapture

@@ -37,11 +37,11 @@ WEIGHTS: dict[str, dict[str, object]] = {
     # These tests may get almost no CPU time for minutes.
     "background": {"slow-timeout": {"period": "10m", "terminate-after": 6}},
 }
-# The long process tests all start at once and each causes some load, so only five of them run at a time.
+# The long tests all start at once and each causes some load, so only five run at a time, or two on Kubernetes.
 EARLY: dict[str, dict[str, object]] = {
     "unit": {"priority": 10},
     "processes": {"priority": 10, "threads-required": 2},
-    "kubernetes": {"priority": 10},
+    "kubernetes": {"priority": 10, "threads-required": 2},
 }
 # The time that BUDGET reserves for a soak case that has never passed.
 UNKNOWN_CASE_SECONDS = 30 * 60
