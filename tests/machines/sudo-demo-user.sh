@@ -26,7 +26,7 @@ grep -q '^greeting' ~/next-steps.out || fail "the next steps don't read the key"
 
 read -ra console < <(sed -n 's/^See it in a browser: //p' ~/demo.out)
 "${console[@]}" > ~/console.out 2>&1 &
-soon grep -q http://127.0.0.1 ~/console.out
+(soon grep -q http://127.0.0.1 ~/console.out) || fail "the console printed: $(< ~/console.out)"
 curl --fail --silent --show-error --output /dev/null "$(grep -om 1 'http://127.0.0.1[[:graph:]]*' ~/console.out)"
 kill $!
 soon has_ended $!
