@@ -94,7 +94,13 @@ build_images() {
   rm -r "$WORK/files"
 }
 
-api_is_ready() { on "$1" "kubectl --server=https://$(node_ip "$1"):6443 --request-timeout=20s get --raw=/readyz"; }
+# An API server has a connection to its store for each resource, and another for /readyz. After an outage of the store,
+# each reconnects with its own backoff.
+api_is_ready() {
+  local get
+  get="kubectl --server=https://$(node_ip "$1"):6443 --request-timeout=20s get"
+  on "$1" "$get --raw=/readyz; $get --raw=/api/v1/namespaces/default/configmaps > /dev/null"
+}
 
 # runs_image HOST IMAGE: succeeds if the member's pod is ready, and runs this image.
 runs_image() {
