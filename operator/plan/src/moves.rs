@@ -13,7 +13,7 @@ pub const ACCEPT_SPREAD_ANNOTATION: &str = "raftery.dev/accept-reduced-spread";
 /// Returns whether the blank node that waits to join would keep the spread in place of another voter, but not of this
 /// one. Its pod was scheduled before the operator chose the next voter to move.
 pub(crate) fn suits_another<'a>(view: &ClusterView<'a>, voter: PlacedMember<'a>) -> bool {
-    let blank = (view.pods().map(|it| it.0)).find(|it| view.may_join(*it));
+    let blank = (view.pods().map(|it| it.0)).find(|it| view.may_succeed_voter(*it));
     let place = blank.and_then(|it| view.place(it));
     view.learner().is_none()
         && place.is_some_and(|place| {

@@ -96,11 +96,15 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a blank node runs at this ordinal, and is going to stay there.
     pub(crate) fn may_join(&self, ordinal: u32) -> bool {
+        self.may_succeed_voter(ordinal) && !self.is_misplaced(ordinal)
+    }
+
+    /// Like [`Self::may_join`], but the answer is the same before and after a replacement has started.
+    pub(crate) fn may_succeed_voter(&self, ordinal: u32) -> bool {
         self.is_vacant(ordinal)
             && self.is_blank(ordinal)
             && self.claim(ordinal).is_some_and(|it| !it.terminating)
             && self.pod(ordinal).is_some_and(|it| !it.terminating)
-            && !self.is_misplaced(ordinal)
             && self.displaced_voter(ordinal).is_none()
             && !self.must_leave_machine(ordinal)
             && !self.is_blank_outside_pool(ordinal)

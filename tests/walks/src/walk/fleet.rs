@@ -73,10 +73,13 @@ impl Walk<'_> {
             self.model.spec.may_start_rollout = !self.fleet.limits;
             self.model.set_window(!self.fleet.has_windows);
             self.model.set_template("crash");
-            let old = self.model.member_at(0);
-            self.model.delete_claim(0);
+            // An ordinal is vacant while a temporary member stays.
+            let ordinal =
+                (self.model.raft.members.values().map(|it| it.ordinal).min()).unwrap_or(0);
+            let old = self.model.member_at(ordinal);
+            self.model.delete_claim(ordinal);
             self.run_until("healing waits for no slot or window", |it| {
-                it.member_at(0) != old && it.plan().only_awaits_slot()
+                it.member_at(ordinal) != old && it.plan().only_awaits_slot()
             });
         }
         if self.fleet.drains {
