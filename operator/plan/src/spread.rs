@@ -99,7 +99,7 @@ impl<'a> ClusterView<'a> {
         self.may_succeed_voter(ordinal) && !self.is_misplaced(ordinal)
     }
 
-    /// Like [`Self::may_join`], but the answer is the same before and after a replacement has started.
+    /// Like [`Self::may_join`], but includes a misplaced node, which may join once a replacement has started.
     pub(crate) fn may_succeed_voter(&self, ordinal: u32) -> bool {
         self.is_vacant(ordinal)
             && self.is_blank(ordinal)
