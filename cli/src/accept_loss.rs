@@ -1,5 +1,6 @@
 //! `raftery accept-loss`: lets members on copied volumes vote without the absent members.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,37 +25,43 @@ pub(crate) async fn run(args: &AcceptLossArgs) -> Result<()> {
     let cluster = find(&args.target, &args.direct).await?;
     let monitor = Monitor::start(Rc::clone(&cluster));
     let monitor = Progress::waiting("Querying the members", monitor).await?;
-    let is_writable = || monitor.overview().writes.level == Level::Good;
-    let has_decided = || {
-        is_writable()
-            || !monitor
-                .sightings()
-                .members_with_a_loss_to_accept()
-                .is_empty()
-    };
-    let wait = follow(&monitor, START_TIMEOUT, has_decided);
-    Progress::waiting("Waiting for the members to ask their peers", wait).await;
-    let members = monitor.sightings().members_with_a_loss_to_accept();
-    for (name, address) in &members {
-        let call = async |it| (RecoveryClient::new(it).accept_loss(AcceptLossRequest {})).await;
-        let accepted = call_as_root(&*cluster, address, call).await;
-        accepted.with_context(|| format!("cannot accept the loss on {name}"))?;
-        say(&format!(
-            "{name} continues with the data that is available."
-        ))?;
+    let mut accepted = BTreeSet::new();
+    // Each member reports its wait at a time of its own, so some may do so only after others have accepted the loss.
+    loop {
+        let waiting = || {
+            let mut members = monitor.sightings().members_with_a_loss_to_accept();
+            members.retain(|it| !accepted.contains(it));
+            members
+        };
+        let (label, limit) = match accepted.is_empty() {
+            true => ("Waiting for the members to ask their peers", START_TIMEOUT),
+            false => ("Waiting for a leader", ELECTION_TIMEOUT),
+        };
+        let is_done = || monitor.overview().writes.level == Level::Good || !waiting().is_empty();
+        Progress::waiting(label, follow(&monitor, limit, is_done)).await;
+        let members = waiting();
+        if members.is_empty() {
+            break;
+        }
+        for (name, address) in members {
+            let call = async |it| (RecoveryClient::new(it).accept_loss(AcceptLossRequest {})).await;
+            let result = call_as_root(&*cluster, &address, call).await;
+            result.with_context(|| format!("cannot accept the loss on {name}"))?;
+            say(&format!(
+                "{name} continues with the data that is available."
+            ))?;
+            accepted.insert((name, address));
+        }
     }
-    if members.is_empty() {
+    if accepted.is_empty() {
         say("No member that responds waits for this decision, so nothing was changed.")?;
-    } else {
-        let wait = follow(&monitor, ELECTION_TIMEOUT, is_writable);
-        Progress::waiting("Waiting for a leader", wait).await;
     }
     let writes = monitor.overview().writes;
     let result = format!("{}. {}", writes.title, writes.text);
     if writes.level != Level::Good {
         bail!("{result} The command `status` shows what the cluster waits for");
     }
-    if !members.is_empty() {
+    if !accepted.is_empty() {
         say(
             "Replace the absent members, and do not start them with their data. If they have later writes, their return quarantines the others.",
         )?;

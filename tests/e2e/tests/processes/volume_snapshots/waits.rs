@@ -79,12 +79,13 @@ async fn copies_wait_for_the_intact_member_or_a_person() -> Outcome {
         cluster.nodes[0].start()?;
         check_owner(&cluster.nodes[0], "old").await
     };
-    let before_the_report = async {
+    // A member reports its wait only some seconds after its start.
+    let before_the_report = async |restarted: usize| {
         let mut cluster = restore_a_majority(Cluster::new(3)?).await?;
-        cluster.nodes[0].kill()?;
-        cluster.nodes[0].start()?;
-        cluster.nodes[1].kill()?;
-        cluster.nodes[1].start()?;
+        for node in &mut cluster.nodes[..restarted] {
+            node.kill()?;
+            node.start()?;
+        }
         for node in &cluster.nodes[..2] {
             node.wait_for_status(TIMEOUT).await?;
         }
@@ -93,7 +94,8 @@ async fn copies_wait_for_the_intact_member_or_a_person() -> Outcome {
         ensure!(printed.contains("Clients can write"), "{printed}");
         Ok(())
     };
-    tokio::try_join!(returns, by_status, by_log, before_the_report)?;
+    let (of_one, of_both) = (before_the_report(1), before_the_report(2));
+    tokio::try_join!(returns, by_status, by_log, of_one, of_both)?;
     Ok(())
 }
 
