@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, Error, GetOptions, MemberAddOptions};
+use etcd_client::{Client, ConnectOptions, Error, GetOptions, MemberAddOptions};
 use raftery_e2e::bare::{Cluster, Node};
 use raftery_e2e::environment::{self, is_soak};
 use raftery_e2e::etcd::unpackable;
@@ -269,8 +269,10 @@ async fn logs_ready(node: &Node, times: usize) -> Result<()> {
 
 /// Returns a client as soon as the node's port answers.
 async fn first_client(node: &Node) -> Result<Client> {
+    // The member holds a call until its deadline, so that must leave it time to catch up.
+    let options = ConnectOptions::new().with_timeout(TIMEOUT);
     let connect = async || {
-        let mut client = node.client().await?;
+        let mut client = Client::connect([node.client_url()], Some(options.clone())).await?;
         client.status().await?;
         Ok(client)
     };

@@ -60,7 +60,8 @@ async fn mongodb_names_a_member_that_left_during_its_outage() -> Outcome {
     assert_eq!(scores.len(), 2, "{scores:?}");
 
     mongodb.restart_with(&[])?;
-    let (left, _) = wait::until("MongoDB has the former member", TIMEOUT, async || {
+    // MongoDB must start, build its indexes and take the whole backlog first.
+    let (left, _) = wait::until("MongoDB has the former member", 3 * TIMEOUT, async || {
         let mut members = mongo::rows(&mongodb.uri(), "members").await?;
         members.retain(|member| member.contains_key("left_at"));
         ensure!(members.len() == 1, "{members:?}");

@@ -6,7 +6,7 @@ use raftery_e2e::bare::Cluster;
 use raftery_e2e::outcome::Outcome;
 use raftery_e2e::proxy::Link;
 
-use super::{TIMEOUT, Trial};
+use super::{ANSWERS_MIN, TIMEOUT, Trial};
 
 const READS: usize = 30;
 
@@ -92,7 +92,11 @@ async fn an_isolated_follower_comes_back_without_disturbing_the_leader() -> Outc
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_over_links_that_are_slow_in_different_ways() -> Outcome {
     let mut trial = Trial::start().await?;
-    for _ in 0..5 {
+    // On a busy machine, five rounds have too few answers.
+    for round in 0..50 {
+        if round >= 5 && trial.recorder.answered() >= ANSWERS_MIN {
+            break;
+        }
         for from in 0..super::MEMBERS {
             for to in (0..super::MEMBERS).filter(|to| *to != from) {
                 let delay = Duration::from_millis(trial.rng.u64(0..100));

@@ -58,7 +58,7 @@ async fn a_store_that_fills_the_memory_can_be_emptied() -> Outcome {
     let keys = store.restart().await?;
 
     let (deleted, revision) = store.delete_all().await?;
-    assert_eq!((deleted, store.count().await?), (keys, 0));
+    assert_eq!((deleted.unwrap_or(keys), store.count().await?), (keys, 0));
     store.limited.finish_step("one request deletes all keys")?;
     store.restart().await?;
 
@@ -211,14 +211,33 @@ impl Store {
         Ok(self.written > first)
     }
 
-    /// Returns the number of deleted keys, and the revision.
-    async fn delete_all(&mut self) -> Result<(usize, i64)> {
+    /// Returns the number of deleted keys, if the request did not time out, and the revision.
+    async fn delete_all(&mut self) -> Result<(Option<usize>, i64)> {
         let all = DeleteOptions::new().with_prefix();
         let response = timeout(TIMEOUT, self.client.delete(PREFIX, Some(all))).await;
         self.limited.check_alive()?;
-        let response = response??;
+        let response = match response? {
+            // As in etcd, a member answers after 7 s, and applies the request all the same.
+            Err(error) if error.to_string().contains("request timed out") => {
+                return Ok((None, self.wait_until_empty().await?));
+            }
+            response => response?,
+        };
         let revision = response.header().context("no header")?.revision();
-        Ok((response.deleted().try_into()?, revision))
+        Ok((Some(response.deleted().try_into()?), revision))
+    }
+
+    /// Returns the revision.
+    async fn wait_until_empty(&mut self) -> Result<i64> {
+        let count = GetOptions::new().with_prefix().with_count_only();
+        let is_empty = async || {
+            let left = self.client.get(PREFIX, Some(count.clone())).await?;
+            ensure!(left.count() == 0, "{} keys are left", left.count());
+            Ok(left.header().context("no header")?.revision())
+        };
+        let outcome = wait::until("the delete is applied", TIMEOUT, is_empty).await;
+        self.limited.check_alive()?;
+        Ok(outcome?.0)
     }
 
     async fn compact(&mut self, revision: i64) -> Result<()> {
