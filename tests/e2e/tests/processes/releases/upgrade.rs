@@ -21,6 +21,8 @@ use super::{
     wait_for_version,
 };
 
+/// The commit of 0.12.0.
+const PREVIOUS_RELEASE: &str = "63ef9bf";
 const PUTS_PER_SECOND: u32 = 100;
 /// How long the cluster works with each mix of builds, and with each leader.
 const SETTLING: Duration = Duration::from_secs(1);
@@ -30,38 +32,13 @@ const TTL_S: i64 = 10;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds an earlier release: CASE=upgrade make soak"]
 async fn members_are_upgraded_one_by_one_and_back() -> Outcome {
-    Ok(upgrade_from(&newest_release().await?, None).await?)
+    Ok(upgrade_from(PREVIOUS_RELEASE, None).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds an earlier release: CASE=upgrade make soak"]
 async fn members_at_a_held_version_are_upgraded_one_by_one_and_back() -> Outcome {
-    Ok(upgrade_from("63ef9bf", Some("7")).await?)
-}
-
-/// Returns the newest of the commits that `tests/releases` records.
-async fn newest_release() -> Result<String> {
-    let (releases, mut git) = (checkout("tests/releases"), Command::new("git"));
-    git.args([
-        "rev-list",
-        "--date-order",
-        "--max-count=1",
-        "--abbrev-commit",
-        "--abbrev=7",
-    ]);
-    for entry in releases.read_dir()? {
-        let entry = entry?;
-        git.args(
-            entry
-                .path()
-                .join("values.yaml")
-                .exists()
-                .then(|| entry.file_name()),
-        );
-    }
-    let newest = process::run(git.arg("--").current_dir(releases)).await;
-    let newest = newest.context("this checkout lacks a release; run `git fetch --unshallow`")?;
-    Ok(newest.trim().to_owned())
+    Ok(upgrade_from(PREVIOUS_RELEASE, Some("7")).await?)
 }
 
 /// With `held`, the release keeps this cluster version by a trial without end.
