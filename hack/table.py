@@ -338,6 +338,7 @@ def parse_arguments() -> argparse.Namespace:
     command("tests", "print the tests that run at a depth, with their needs", "suite", "when", "listing")
     command("filter", "print a filterset for the tests that run at a depth", "suite", "when")
     command("heavy", "print a filterset for the tests that are not light", "suite")
+    command("background", "print a filterset for the unit tests that run in the background")
     command("scripts", "print the scripts that run at a depth, as WEIGHT|NEEDS|NAME|COMMAND", "kind", "when")
     command("case", "print the shell variables of a soak case", "name")
     command("results", "print the soak cases with their latest results")
@@ -362,6 +363,8 @@ def output(table: Table, args: argparse.Namespace) -> Iterator[str]:
             yield table.runs(args.suite, args.when)
         case "heavy":
             yield any_of(row for row in table.rows[args.suite] if row.weight != "light")
+        case "background":
+            yield any_of(row for row in table.rows["unit"] if row.weight == "background")
         case "scripts":
             for script in table.scripts[args.kind]:
                 if script.when in {"rest": ["ci"], "ci": ["test", "ci"]}.get(args.when, [args.when]):

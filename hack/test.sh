@@ -322,7 +322,7 @@ await_suite "light tests with processes"
 before=$failed
 await_check "building the unit tests"
 
-searches=$(table heavy unit) has_searches=
+searches=$(table background) has_searches=
 if ((failed == before)); then
   select_tests unit
   suite "unit tests" "${units[@]}" "${allowed[unit]} and not ($searches)"
