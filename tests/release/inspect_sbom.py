@@ -46,8 +46,12 @@ def main(text: str) -> None:
         references = set(edges[program["bom-ref"]])
         while more := {child for each in references for child in edges[each]} - references:
             references |= more
-        listed = {(components[each]["name"], components[each]["version"]) for each in references}
-        crates, others, wanted = listed & locked, dict(listed - locked), needed(package)
+        # The crate mimalloc and the C library can have the same name and version.
+        listed = {each: (components[each]["name"], components[each]["version"]) for each in references}
+        crates = {value for url, value in listed.items() if url.startswith("pkg:cargo/")}
+        others = dict(value for url, value in listed.items() if not url.startswith("pkg:cargo/"))
+        wanted = needed(package)
+        assert crates <= locked, f"the SBOM of {name} has crates that Cargo.lock lacks: {crates - locked}"
         assert wanted <= crates, f"the SBOM of {name} lacks {wanted - crates}"
         assert others.keys() == libraries, f"besides crates, the SBOM of {name} must have {libraries}, but has {others}"
         for path in paths:
