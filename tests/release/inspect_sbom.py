@@ -62,7 +62,7 @@ def main(text: str) -> None:
             assert program["hashes"][0]["content"] == checksum, f"the SBOM describes another file than {path}"
         if "mimalloc" in others:
             said = subprocess.check_output([paths[0], "--version"], env={"MIMALLOC_VERBOSE": "1"}, stderr=subprocess.STDOUT, text=True)
-            assert f"v{others['mimalloc']} " in said, f"the SBOM has mimalloc {others['mimalloc']}, but {name} says: {said}"
+            assert f"v{others['mimalloc']}" in said.split(), f"the SBOM has mimalloc {others['mimalloc']}, but {name} says: {said}"
         versions = ", ".join(map(" ".join, sorted(others.items())))
         print(f"figure: {name} needs {len(wanted)} crates; syft finds {len(found)}, and the SBOM has {len(crates)} and {versions}")
 
