@@ -33,12 +33,20 @@ pub fn processor() -> Result<(String, usize)> {
         .lines()
         .filter(|line| line.starts_with("processor"))
         .count();
-    let name = text
-        .lines()
-        .find(|line| line.starts_with("model name"))
-        .and_then(|line| line.split_once(':'))
-        .map_or("unknown", |(_, name)| name.trim());
-    Ok((name.to_owned(), cores))
+    Ok((processor_name(&text), cores))
+}
+
+/// A virtual machine may report one name for all generations, so the name includes their numbers.
+fn processor_name(cpuinfo: &str) -> String {
+    let field = |wanted: &str| {
+        let mut fields = cpuinfo.lines().filter_map(|line| line.split_once(':'));
+        fields.find_map(|(name, value)| (name.trim() == wanted).then(|| value.trim()))
+    };
+    let name = field("model name").unwrap_or("unknown");
+    match field("cpu family").zip(field("model")) {
+        Some((family, model)) => format!("{name} family {family} model {model}"),
+        None => name.to_owned(),
+    }
 }
 
 /// Returns the machine's memory in bytes.
@@ -113,6 +121,13 @@ mod tests {
         let status = "Name:\tx\nVmHWM:\t  999 kB\nVmRSS:\t   4242 kB\nThreads:\t3\n";
         assert_eq!(resident_kib(status), Some(4242));
         assert_eq!(resident_kib("Name:\tx\n"), None);
+    }
+
+    #[test]
+    fn generations_of_a_processor_have_different_names() {
+        let cpuinfo = "processor\t: 0\ncpu family\t: 23\nmodel\t\t: 1\nmodel name\t: AMD EPYC\n";
+        assert_eq!(processor_name(cpuinfo), "AMD EPYC family 23 model 1");
+        assert_eq!(processor_name("model name\t: ARMv7\n"), "ARMv7");
     }
 
     #[test]
